@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// BusLinks is a set of fault-injecting TCP proxies through which the edges and scalers reach the NATS bus,
-// which is embedded in the queue nodes. It can disconnect the bus, and it can drop, duplicate and reorder
-// published messages. The queue nodes publish in-process, so their messages pass a proxy only on the way to a
-// subscriber.
+// BusLinks is a set of fault-injecting TCP proxies in front of the bus, the NATS servers embedded in the
+// queue nodes. The edges (reverse proxies) and scalers connect to the bus through them. BusLinks can
+// disconnect those clients, and it can drop, duplicate and reorder published messages. The queue nodes
+// publish in-process, so their messages pass a proxy only on the way to a subscriber.
 type BusLinks struct {
 	listeners []net.Listener // one per queue node, in order
 	ctx       context.Context
@@ -40,8 +40,9 @@ type BusLinks struct {
 // zero value injects no faults.
 type MessageFaults struct{ Lose, Double, Reorder float64 }
 
-// NewBusLinks starts one proxy for the NATS server of each queue node. Set the result of Prelude in
-// Options.Prelude for "edge" and "scaler", and call Attach before running the cluster.
+// NewBusLinks starts one proxy for the NATS server of each queue node. To route the edges and scalers through
+// the proxies, put the scripts that Prelude returns in Options.Prelude under "edge" and "scaler", and call
+// Attach before running the cluster.
 func NewBusLinks(t testing.TB, nodeCount int) *BusLinks {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -73,8 +74,9 @@ func NewBusLinks(t testing.TB, nodeCount int) *BusLinks {
 	return b
 }
 
-// Prelude returns shell code that runs before a program starts and points it at the proxies. envPrefix is the
-// prefix of the program's environment variables: EDGE or SCALER.
+// Prelude returns a pre-exec script: shell code that runs just before a program starts. It replaces the
+// program's bus URLs with those of the proxies. envPrefix is the prefix of the program's environment
+// variables: EDGE or SCALER.
 func (b *BusLinks) Prelude(envPrefix string) string {
 	urls := make([]string, 0, len(b.listeners))
 	for _, l := range b.listeners {
@@ -114,30 +116,30 @@ func (b *BusLinks) InjectFaults(faults MessageFaults) {
 	b.faults = faults
 }
 
-func (b *BusLinks) proxyConn(client net.Conn, node string) {
+func (b *BusLinks) proxyConn(client net.Conn, nodeName string) {
 	defer client.Close()
 	b.mu.Lock()
-	c, cut := b.cluster, b.isCut
+	c, isCut := b.cluster, b.isCut
 	b.mu.Unlock()
-	if c == nil || cut {
+	if c == nil || isCut {
 		return
 	}
 	server, err := (&net.Dialer{Timeout: time.Second}).DialContext(b.ctx, "tcp",
-		fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["bus"]))
+		fmt.Sprintf("127.0.0.1:%d", c.Ports()[nodeName]["bus"]))
 	if err != nil {
 		return
 	}
 	defer server.Close()
 	b.mu.Lock()
 	b.serverConnByClient[client] = server
-	cut = b.isCut
+	isCut = b.isCut
 	b.mu.Unlock()
 	defer func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.serverConnByClient, client)
 	}()
-	if cut {
+	if isCut {
 		return
 	}
 	var wg sync.WaitGroup

@@ -11,8 +11,9 @@ import (
 )
 
 // WithShiftedClock copies a Go binary, patches the copy so that its wall clock is ahead by shift, in whole
-// seconds, and returns the copy's path. The system clock is not changed: time.Now adds a constant to the
-// system's seconds, and the patch replaces that constant.
+// seconds, and returns the copy's path. The system clock is not changed. The patch relies on time.Now
+// converting Unix time to Go's internal epoch, the year 1885, by adding a constant: it replaces that constant
+// in the machine code.
 func WithShiftedClock(t testing.TB, binaryPath string, shift time.Duration) string {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {

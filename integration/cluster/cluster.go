@@ -46,12 +46,14 @@ type Options struct {
 	Before    []string // paths of base manifests, which the generated manifest overrides
 	Extra     string   // additional top-level YAML sections of the manifest
 	Programs  string   // directory of the binaries, such as an older release's; empty means Bin()
-	// Prelude maps a program (queue, edge or scaler) to shell commands that run in its process just before it
-	// starts. Tests use it to change the environment, for example to insert a proxy. See RewriteEnv.
+	// Prelude maps a program (queue, edge or scaler) to its pre-exec script: shell commands that run in its
+	// process just before it starts. Tests use it to change the environment, for example to insert a proxy.
+	// See RewriteEnv.
 	Prelude map[string]string
 }
 
-// Cluster is a handle on a local stack that reports failures to one test.
+// Cluster is a test's handle on a running stack. Its methods report failures to that test; With returns a
+// handle for another test.
 type Cluster struct {
 	t testing.TB
 	*stack
@@ -67,7 +69,7 @@ type stack struct {
 	supervisorExited chan struct{}
 	mu               sync.Mutex
 	output           bytes.Buffer   // guarded by mu
-	startTimeByPID   map[int]string // kernel start time of every process seen so far; guarded by mu
+	startTicksByPID  map[int]string // start time of every process seen so far; guarded by mu
 	// ReadyAfter is how long the most recent start took until the stack reported ready.
 	ReadyAfter time.Duration
 	wrapperDir string // directory of the scripts that run Options.Prelude
@@ -122,7 +124,7 @@ func New(t testing.TB, opts Options) *Cluster {
 	if opts.Queues == 0 {
 		opts.Queues = 3
 	}
-	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTimeByPID: map[int]string{}}}
+	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTicksByPID: map[int]string{}}}
 	if c.State == "" {
 		//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
 		dir, err := os.MkdirTemp("", "slimfaas-test-")
@@ -304,7 +306,7 @@ func (c *Cluster) PID(name string) int {
 		return 0
 	}
 	pid, err := strconv.Atoi(fields[0])
-	if err != nil || startTime(pid) == "" {
+	if err != nil || processStartTicks(pid) == "" {
 		return 0
 	}
 	return pid
@@ -324,7 +326,7 @@ func (c *Cluster) Names(prefix string) []string {
 	return names
 }
 
-// Replicas returns the number of running processes of a function.
+// Replicas returns the number of running replicas of a function. Each replica is one process.
 func (c *Cluster) Replicas(function string) int { return len(c.Names("fn-" + function + "-")) }
 
 // Signal sends a signal to a process of the stack by name.
@@ -345,17 +347,18 @@ func (c *Cluster) Signal(name string, sig syscall.Signal) {
 func (c *Cluster) Kill(name string) {
 	c.t.Helper()
 	pid := c.PID(name)
-	_, start := readProcStat(pid)
+	_, startTicks := readProcStat(pid)
 	c.Signal(name, syscall.SIGKILL)
 	c.Eventually(10*time.Second, name+" is gone", func() error {
-		if _, currentStart := readProcStat(pid); currentStart == start {
+		if _, currentStartTicks := readProcStat(pid); currentStartTicks == startTicks {
 			return errors.New("still there")
 		}
 		return nil
 	})
 }
 
-// Info is the part of the response to GET /cluster that tests use.
+// Info is the part of the response to GET /cluster that tests use. Queue is the Raft status of the queue
+// nodes. Scaler names the elected scaler, whose Epoch increases when the leadership changes.
 type Info struct {
 	Queue struct {
 		Leader       string
@@ -383,8 +386,8 @@ func (c *Cluster) Info(edgeIndex int) (Info, error) {
 	return info, json.Unmarshal(body, &info)
 }
 
-// QueueLeader waits until the given edge reports a queue leader that is running, and returns the leader's
-// name.
+// QueueLeader waits until the given edge names a Raft leader among the queue nodes and that node is running.
+// It returns the node's name.
 func (c *Cluster) QueueLeader(edgeIndex int) string {
 	c.t.Helper()
 	var leader string
@@ -466,8 +469,8 @@ func (c *Cluster) CheckNothingLeft() {
 	err := Poll(context.Background(), 5*time.Second, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for pid, start := range c.startTimeByPID {
-			if startTime(pid) == start {
+		for pid, startTicks := range c.startTicksByPID {
+			if processStartTicks(pid) == startTicks {
 				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 				return fmt.Errorf("process %d survived: %s", pid, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
 			}
@@ -503,8 +506,8 @@ func (c *Cluster) trackProcesses() {
 // trackProcess records a process and its start time, unless it has already exited. The caller must hold
 // c.mu.
 func (c *Cluster) trackProcess(pid int) {
-	if start := startTime(pid); start != "" {
-		c.startTimeByPID[pid] = start
+	if startTicks := processStartTicks(pid); startTicks != "" {
+		c.startTicksByPID[pid] = startTicks
 	}
 }
 
@@ -540,19 +543,19 @@ func lastLines(text string, count int) string {
 	return strings.Join(allLines[max(0, len(allLines)-count):], "\n")
 }
 
-// startTime returns the kernel's start time of a process, which together with the pid identifies the process
-// uniquely. It returns "" for a zombie or a process that does not exist.
-func startTime(pid int) string {
-	state, start := readProcStat(pid)
+// processStartTicks returns the start time of a process in clock ticks since boot, which together with the
+// pid identifies the process uniquely. It returns "" for a zombie or a process that does not exist.
+func processStartTicks(pid int) string {
+	state, startTicks := readProcStat(pid)
 	if state == "Z" {
 		return ""
 	}
-	return start
+	return startTicks
 }
 
 // readProcStat returns a process's state letter and start time, fields 3 and 22 of /proc/PID/stat. Both are
 // empty if the process does not exist.
-func readProcStat(pid int) (state, start string) {
+func readProcStat(pid int) (state, startTicks string) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return "", ""
@@ -566,7 +569,7 @@ func readProcStat(pid int) (state, start string) {
 
 // StartedAt returns the time at which a process started, with a resolution of 10 ms.
 func StartedAt(pid int) (time.Time, error) {
-	ticks, err := strconv.ParseInt(startTime(pid), 10, 64)
+	ticks, err := strconv.ParseInt(processStartTicks(pid), 10, 64)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("no process %d", pid)
 	}

@@ -12,7 +12,7 @@ func TestExitedProcessIsNotReportedAsLeftOver(t *testing.T) {
 	if err := exitedCmd.Run(); err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, stack: &stack{State: t.TempDir(), startTimeByPID: map[int]string{}}}
+	c := &Cluster{t: t, stack: &stack{State: t.TempDir(), startTicksByPID: map[int]string{}}}
 	c.trackProcess(exitedCmd.Process.Pid)
 	c.CheckNothingLeft()
 }

@@ -21,8 +21,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Node is an RPC client for a single queue node. It neither follows the leader nor retries, so a test can
-// check what that particular node returns. Its errors are transport errors or an *RPCError.
+// Node is an RPC client for a single queue node, that is, one member of the Raft cluster that stores async
+// calls. It neither redirects requests to the Raft leader nor retries, so a test can check what that
+// particular node returns. Its errors are transport errors or an *RPCError.
 type Node struct {
 	Name       string
 	url        string
@@ -70,7 +71,8 @@ func (c *Cluster) Queues() []string {
 	return names
 }
 
-// Client returns a queue client like the one that edges use. It is closed when the test ends.
+// Client returns a client for the whole queue, like the one that the edges (reverse proxies) use. Unlike
+// Node, it finds the Raft leader and retries. It is closed when the test ends.
 func (c *Cluster) Client(opts queueclient.Options) *queueclient.Client {
 	c.t.Helper()
 	for _, name := range c.Queues() {
@@ -82,10 +84,10 @@ func (c *Cluster) Client(opts queueclient.Options) *queueclient.Client {
 	return client
 }
 
-// Submit sends one operation to this node.
+// Submit asks this node to apply one write operation, such as enqueuing a call, through Raft.
 func (n *Node) Submit(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	var resp wire.SubmitResponse
-	if err := n.call(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}},
+	if err := n.invokeRPC(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}},
 		&resp); err != nil {
 		return nil, err
 	}
@@ -99,18 +101,18 @@ func (n *Node) Submit(ctx context.Context, op *wire.Op) (*wire.OpResult, error) 
 // exist.
 func (n *Node) GetCall(ctx context.Context, id []byte) (*wire.Call, error) {
 	var resp wire.GetCallResponse
-	err := n.call(ctx, wireconnect.QueueServiceGetCallProcedure, &wire.GetCallRequest{Id: id}, &resp)
+	err := n.invokeRPC(ctx, wireconnect.QueueServiceGetCallProcedure, &wire.GetCallRequest{Id: id}, &resp)
 	return resp.GetCall(), err
 }
 
 // Cluster returns the cluster status (leader, term and members) as this node knows it.
 func (n *Node) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	var resp wire.ClusterResponse
-	err := n.call(ctx, wireconnect.QueueServiceClusterProcedure, &wire.ClusterRequest{}, &resp)
+	err := n.invokeRPC(ctx, wireconnect.QueueServiceClusterProcedure, &wire.ClusterRequest{}, &resp)
 	return &resp, err
 }
 
-func (n *Node) call(ctx context.Context, procedure string, request, response proto.Message) error {
+func (n *Node) invokeRPC(ctx context.Context, procedure string, request, response proto.Message) error {
 	body, err := proto.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("encoding a request: %w", err)
@@ -138,8 +140,9 @@ func (n *Node) call(ctx context.Context, procedure string, request, response pro
 	return proto.Unmarshal(respBody, response)
 }
 
-// Counters reads the metrics of all queue nodes, one after the other, so the nodes may have applied different
-// Raft indexes. With Options.NoRestart, nodes that are not running are skipped.
+// Counters returns each queue node's counts of async calls, parsed from its metrics. The nodes are read one
+// after the other, so they may have applied different Raft indexes. With Options.NoRestart, nodes that are
+// not running are skipped.
 func (c *Cluster) Counters() ([]history.Counters, error) {
 	var nodeCounters []history.Counters
 	for _, name := range c.Queues() {
@@ -160,8 +163,8 @@ func (c *Cluster) Counters() ([]history.Counters, error) {
 	return nodeCounters, nil
 }
 
-// WaitForAgreement waits until all queue nodes are running, follow the same leader, and have the same state
-// at the same applied index. It returns their counters.
+// WaitForAgreement waits until all queue nodes are running, follow the same Raft leader, and have the same
+// state at the same applied Raft index. It returns their counts of async calls.
 func (c *Cluster) WaitForAgreement(timeout time.Duration) []history.Counters {
 	c.t.Helper()
 	var nodeCounters []history.Counters

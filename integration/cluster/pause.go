@@ -15,11 +15,11 @@ import (
 func (c *Cluster) Pause(name string) (resume func()) {
 	c.t.Helper()
 	pid := c.PID(name)
-	originalStartTime := startTime(pid)
+	originalStartTicks := processStartTicks(pid)
 	c.Signal(name, syscall.SIGSTOP)
 	resume = sync.OnceFunc(func() {
 		// A different start time means that the process has exited and its pid may have been reused.
-		if startTime(pid) == originalStartTime {
+		if processStartTicks(pid) == originalStartTicks {
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 )
 
 // Tests use ports below the range from which the local supervisor (bin/local) picks ports for its processes.
-// Otherwise it could take a port that another test has reserved but is not listening on yet.
+// Otherwise the supervisor could take a port that a test has reserved but is not listening on yet.
 const (
 	lowestPort          = 11000
 	firstSupervisorPort = 20700
@@ -33,7 +33,7 @@ func ReservePortRange(t testing.TB, count int) int {
 	minPort, portLimit := lowestPort, firstSupervisorPort
 	if count > (portLimit-lowestPort)/2 {
 		// A test that needs this many ports runs alone, so it may use the supervisor's range too. The lowest
-		// 500 ports are left for the listeners of its edges.
+		// 500 ports are left for the smaller range that the same test reserves for its proxies (edges).
 		minPort, portLimit = lowestPort+500, firstEphemeralPort
 	}
 search:
@@ -78,8 +78,9 @@ func markPortsReserved(t testing.TB, firstPort, count int) {
 	})
 }
 
-// ExternalAddress returns a non-loopback IPv4 address of this machine, or "" if there is none. An edge treats
-// a caller that connects through this address as external.
+// ExternalAddress returns a non-loopback IPv4 address of this machine, or "" if there is none. SlimFaas
+// treats a caller that connects through this address as coming from outside the installation, and so denies
+// it access to private functions.
 func ExternalAddress(t testing.TB) string {
 	t.Helper()
 	addresses, err := net.InterfaceAddrs()

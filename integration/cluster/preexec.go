@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// binaryDir returns the directory of the programs under test: the one that Options.Programs names, or the
-// default.
+// binaryDir returns the directory of the programs under test: Options.Programs if it is set, and otherwise
+// the default directory, which Bin returns.
 func (o Options) binaryDir() string {
 	if o.Programs != "" {
 		return o.Programs

@@ -34,8 +34,8 @@ type RaftNet struct {
 	cutsChanged   chan struct{}      // closed and replaced when cuts change
 }
 
-// NewRaftNet starts one proxy for each queue node. Set the result of Prelude as Options.Prelude["queue"], and
-// call Attach before running the cluster.
+// NewRaftNet starts one proxy for each queue node. To route Raft traffic through the proxies, put the script
+// that Prelude returns in Options.Prelude["queue"], and call Attach before running the cluster.
 func NewRaftNet(t testing.TB, nodeCount int) *RaftNet {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -62,8 +62,9 @@ func NewRaftNet(t testing.TB, nodeCount int) *RaftNet {
 	return r
 }
 
-// Prelude returns shell code that runs before a queue node starts and replaces every member's Raft address
-// with that of its proxy. The address on which the node itself listens is unchanged.
+// Prelude returns a pre-exec script: shell code that runs just before a queue node starts. It replaces every
+// member's Raft address with that of the member's proxy. The address on which the node itself listens is
+// unchanged.
 func (r *RaftNet) Prelude() string {
 	var expressions []string
 	for name, l := range r.listeners {
@@ -153,7 +154,7 @@ func (r *RaftNet) proxyConn(conn net.Conn, targetNode string) {
 	outbound, inbound := [2]string{sourceNode, targetNode}, [2]string{targetNode, sourceNode}
 	acceptedAt := time.Now()
 	if !r.waitUntilConnected(outbound, inbound) || time.Since(acceptedAt) > 100*time.Millisecond {
-		return // simulate a lost handshake; the node dials again
+		return // the link was cut: simulate a lost handshake, so the node dials again
 	}
 	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp",
 		fmt.Sprintf("127.0.0.1:%d", c.Ports()[targetNode]["raft"]))

@@ -15,7 +15,7 @@ import (
 // TestCompose runs all scenarios on one installation, because starting it is slow. Each scenario must leave
 // the installation healthy.
 func TestCompose(t *testing.T) {
-	s := &stack{socket: newRecordingSocket(t)}
+	s := &stack{socket: newDockerSocketProxy(t)}
 	if s.docker(t, "network", "ls", "-q", "--filter", "name=^slimfaas$") != "" {
 		t.Fatal("SlimFaas runs on this engine, and two of them would fight over the functions: end it with `make down`, " +
 			"or take an engine of your own: integration/compose/engine.sh make e2e-compose")
@@ -137,7 +137,7 @@ func testReadmeExamples(t *testing.T, s *stack) {
 			""); status != http.StatusNotFound {
 			t.Errorf("explain on the public port: %d", status)
 		}
-		s.explainJSON(t, "fibonacci4")
+		s.fetchExplanationJSON(t, "fibonacci4")
 	})
 	t.Run("the public port redirects browsers to the dashboard", func(t *testing.T) {
 		_, page, _ := sendIgnoringError(http.MethodGet, operatorURL, "", "Accept", "text/html")

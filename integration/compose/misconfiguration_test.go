@@ -68,7 +68,7 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 				}
 			}
 			eventually(t, "explain says "+c.wantHint, func() error {
-				if text := s.explainJSON(t, function); !strings.Contains(text, c.wantHint) {
+				if text := s.fetchExplanationJSON(t, function); !strings.Contains(text, c.wantHint) {
 					return fmt.Errorf("%s", text)
 				}
 				return nil

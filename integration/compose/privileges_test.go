@@ -194,7 +194,7 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 		t.Fatalf("%d %s: %v", status, respBody, err)
 	}
 	// A scale-down stops only the function's own replicas, whichever containers the request names as victims.
-	text := s.explainJSON(t, twoReplicaFunction)
+	text := s.fetchExplanationJSON(t, twoReplicaFunction)
 	var leader struct{ Epoch uint64 }
 	if err := json.Unmarshal([]byte(text), &leader); err != nil {
 		t.Fatal(err)

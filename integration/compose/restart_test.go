@@ -27,7 +27,7 @@ func testOperatorRestart(t *testing.T, s *stack) {
 			t.Fatalf("restart %s: %d %s", name, status, respBody)
 		}
 		eventually(t, name+" is restarted", func() error {
-			if respBody := s.explainJSON(t, name); strings.Contains(respBody, `"Restarting":true`) {
+			if respBody := s.fetchExplanationJSON(t, name); strings.Contains(respBody, `"Restarting":true`) {
 				return fmt.Errorf("%w: %s", errNotYet, respBody)
 			}
 			return nil

@@ -26,9 +26,9 @@ type requestWaiter struct {
 	requestedAt chan time.Time
 }
 
-// recordingSocket is a proxy between docker-driver and the engine. It lets tests observe when requests are
-// made, and simulate an engine outage.
-type recordingSocket struct {
+// dockerSocketProxy is a proxy between docker-driver, which starts and stops containers for SlimFaas, and the
+// Docker engine. It lets tests observe when requests are made, and simulate an engine outage.
+type dockerSocketProxy struct {
 	path         string
 	engineClient *http.Client // talks to the engine directly, bypassing the proxy
 
@@ -38,7 +38,7 @@ type recordingSocket struct {
 	conns       map[net.Conn]bool
 }
 
-func newRecordingSocket(t *testing.T) *recordingSocket {
+func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
 	t.Helper()
 	host := os.Getenv("DOCKER_HOST")
 	engine, found := strings.CutPrefix(host, "unix://")
@@ -50,7 +50,7 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", engine)
 	}}
-	s := &recordingSocket{
+	s := &dockerSocketProxy{
 		path:         filepath.Join(t.TempDir(), "engine.sock"),
 		engineClient: &http.Client{Transport: transport, Timeout: waitTimeout},
 		conns:        map[net.Conn]bool{},
@@ -83,7 +83,7 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 }
 
 // trackConn records open connections, and closes them while the engine is unreachable.
-func (s *recordingSocket) trackConn(conn net.Conn, state http.ConnState) {
+func (s *dockerSocketProxy) trackConn(conn net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch state {
@@ -98,7 +98,7 @@ func (s *recordingSocket) trackConn(conn net.Conn, state http.ConnState) {
 }
 
 // setUnreachable starts or ends a simulated engine outage.
-func (s *recordingSocket) setUnreachable(unreachable bool) {
+func (s *dockerSocketProxy) setUnreachable(unreachable bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unreachable = unreachable
@@ -111,22 +111,22 @@ func (s *recordingSocket) setUnreachable(unreachable bool) {
 
 // nextRequestTime returns a channel that receives the time of the next request to apply one of actions to the
 // container. The default actions are "start" and "unpause".
-func (s *recordingSocket) nextRequestTime(id string, verbs ...string) <-chan time.Time {
-	if len(verbs) == 0 {
-		verbs = []string{"start", "unpause"}
+func (s *dockerSocketProxy) nextRequestTime(containerID string, actions ...string) <-chan time.Time {
+	if len(actions) == 0 {
+		actions = []string{"start", "unpause"}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := requestWaiter{containerID: id, actions: verbs, requestedAt: make(chan time.Time, 1)}
+	w := requestWaiter{containerID: containerID, actions: actions, requestedAt: make(chan time.Time, 1)}
 	s.waiters = append(s.waiters, w)
 	return w.requestedAt
 }
 
-func (s *recordingSocket) notifyWaiters(id, action string) {
+func (s *dockerSocketProxy) notifyWaiters(containerID, action string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiters = slices.DeleteFunc(s.waiters, func(w requestWaiter) bool {
-		if w.containerID != id || !slices.Contains(w.actions, action) {
+		if w.containerID != containerID || !slices.Contains(w.actions, action) {
 			return false
 		}
 		w.requestedAt <- time.Now()

@@ -44,8 +44,8 @@ func sizeForRun(ciSize, fullSize int) int {
 }
 
 // stack is an installation of docker-compose.yaml with two edges. It reaches the engine through a
-// recordingSocket.
-type stack struct{ socket *recordingSocket }
+// dockerSocketProxy.
+type stack struct{ socket *dockerSocketProxy }
 
 // runCommand runs a command in the repository root and returns its standard output.
 func (s *stack) runCommand(env []string, name string, args ...string) (string, error) {
@@ -279,7 +279,7 @@ func waitUntilDiscovered(t *testing.T, names ...string) {
 	}
 }
 
-func (s *stack) explainJSON(t *testing.T, function string) string {
+func (s *stack) fetchExplanationJSON(t *testing.T, function string) string {
 	t.Helper()
 	status, text, _ := sendIgnoringError(http.MethodGet, operatorURL+"/explain/"+function, "")
 	if status != http.StatusOK {

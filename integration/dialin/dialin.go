@@ -31,20 +31,21 @@ type Config struct {
 	// MaxMessage is the size limit for received messages, in bytes. 0 means 1 MiB, as in older Python
 	// clients.
 	MaxMessage int64
-	// Pause is the delay before reconnecting. There is no delay after the close codes 1000 and 1001. Real
-	// clients wait 5 s.
+	// Pause is the delay before reconnecting; real clients wait 5 s. There is no delay after the WebSocket
+	// close codes 1000 (normal closure) and 1001 (going away).
 	Pause time.Duration
 	// From is the local address to dial from; nil means any.
 	From net.IP
-	// Async, Event and Sync handle the three types of call, each in a new goroutine. Without a handler, a
-	// call fails with 500. If Async returns 202, no result is sent until Callback is called.
+	// Async handles async calls, Event published events, and Sync synchronous HTTP calls, each in a new
+	// goroutine. Without a handler, a call fails with 500. Async returns the call's result as an HTTP status;
+	// 202 defers the result until the test sends it with Worker.Callback.
 	Async func(Call) (status int)
 	Event func(Call)
 	Sync  func(*Exchange)
 }
 
 // Call is an async call, an event, or the request line and header of a sync call. ElementID is the id of an
-// async call.
+// async call. TryNumber counts its delivery attempts, and IsLastTry is set on the final one.
 type Call struct {
 	ElementID, EventName, Method, Path, Query string
 	Headers                                   map[string][]string
@@ -60,7 +61,7 @@ type History struct {
 	URL        string          // URL of the last registration
 	Refusal    string          // error of a rejected registration, which stops the worker
 	Closes     []int           // close code of each finished connection; 1006 means no close frame
-	Gaps       []time.Duration // time from each close with code 1001 to the next registration
+	Gaps       []time.Duration // reconnect times after the edge closed with 1001 (going away)
 	Pongs      int             // number of JSON pong messages received
 	Faults     []string        // protocol violations by the edge that would break a real client
 }
@@ -93,14 +94,14 @@ func (c *wsConn) send(messageType int, message []byte) error {
 	return c.WriteMessage(messageType, message)
 }
 
-func (c *wsConn) sendText(envelopeType int, correlationID, payload string) error {
+func (c *wsConn) sendEnvelope(envelopeType int, correlationID, payload string) error {
 	return c.send(websocket.TextMessage,
 		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, envelopeType, correlationID, payload))
 }
 
 func (c *wsConn) sendResult(callID string, status int) error {
 	const typeAsyncResult = 3
-	return c.sendText(typeAsyncResult, callID, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, callID, status))
+	return c.sendEnvelope(typeAsyncResult, callID, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, callID, status))
 }
 
 // Start starts a worker. The caller must call Stop.
@@ -162,7 +163,7 @@ func (w *Worker) updateHistory(update func(*History)) {
 	update(&w.history)
 }
 
-func (w *Worker) recordFault(format string, args ...any) {
+func (w *Worker) recordProtocolViolation(format string, args ...any) {
 	w.updateHistory(func(h *History) { h.Faults = append(h.Faults, fmt.Sprintf(format, args...)) })
 }
 
@@ -194,12 +195,12 @@ func (w *Worker) connectAndServe(ctx context.Context) (closeCode int) {
 	})
 	conn := &wsConn{Conn: ws}
 	w.conn.Store(conn)
-	err = w.serve(conn, url)
+	err = w.registerAndServe(conn, url)
 	closeCode = websocket.CloseAbnormalClosure
 	if closeErr, ok := errors.AsType[*websocket.CloseError](err); ok {
 		closeCode = closeErr.Code
 	} else if errors.Is(err, websocket.ErrReadLimit) {
-		w.recordFault("a message was too large")
+		w.recordProtocolViolation("a message was too large")
 	}
 	w.updateHistory(func(h *History) {
 		h.Connected, h.Closes = false, append(h.Closes, closeCode)
@@ -227,7 +228,7 @@ type envelope struct {
 	}
 }
 
-func (w *Worker) serve(conn *wsConn, url string) error {
+func (w *Worker) registerAndServe(conn *wsConn, url string) error {
 	payload := fmt.Sprintf(`{"functionName":%q}`, w.Name)
 	if w.Configuration != "" {
 		payload = fmt.Sprintf(`{"functionName":%q,"configuration":%s}`, w.Name, w.Configuration)
@@ -238,7 +239,7 @@ func (w *Worker) serve(conn *wsConn, url string) error {
 			exchange.appendBody(nil)
 		}
 	}()
-	_ = conn.sendText(0, "c1", payload) // register; a failure shows up in the next read
+	_ = conn.sendEnvelope(0, "c1", payload) // register; a failure shows up in the next read
 	for {
 		messageType, message, err := conn.ReadMessage()
 		if err != nil {
@@ -248,12 +249,12 @@ func (w *Worker) serve(conn *wsConn, url string) error {
 		msg := envelope{Type: -1}
 		if messageType == websocket.TextMessage {
 			if err := json.Unmarshal(message, &msg); err != nil {
-				w.recordFault("invalid JSON: %v", err)
+				w.recordProtocolViolation("invalid JSON: %v", err)
 			}
 		}
 		switch {
 		case !isRegistered && msg.Type != 1:
-			w.recordFault("a message arrived before the response to the registration")
+			w.recordProtocolViolation("a message arrived before the response to the registration")
 		case !isRegistered && !msg.Payload.Success:
 			w.updateHistory(func(h *History) { h.Refusal = msg.Payload.Error })
 			return nil
@@ -263,14 +264,14 @@ func (w *Worker) serve(conn *wsConn, url string) error {
 		case messageType == websocket.BinaryMessage:
 			w.handleFrame(message, exchanges)
 		default:
-			w.handleText(conn, &msg)
+			w.handleEnvelope(conn, &msg)
 		}
 	}
 }
 
 func (w *Worker) recordRegistration(url, connectionID string) {
 	if len(connectionID) != 32 {
-		w.recordFault("the connectionId is %q", connectionID)
+		w.recordProtocolViolation("the connectionId is %q", connectionID)
 	}
 	w.updateHistory(func(h *History) {
 		h.Registered, h.Connected, h.URL = h.Registered+1, true, url
@@ -280,12 +281,12 @@ func (w *Worker) recordRegistration(url, connectionID string) {
 	})
 }
 
-func (w *Worker) handleText(conn *wsConn, msg *envelope) {
+func (w *Worker) handleEnvelope(conn *wsConn, msg *envelope) {
 	call := msg.Payload.Call
 	switch msg.Type {
 	case 2: // async call
 		if call.ElementID == "" || call.Method == "" || call.Headers == nil {
-			w.recordFault("an async call lacks a field: %+v", call)
+			w.recordProtocolViolation("an async call lacks a field: %+v", call)
 		}
 		go func() {
 			status := 500

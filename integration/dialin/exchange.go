@@ -16,8 +16,8 @@ type Exchange struct {
 	Call
 	// Cancelled is closed when the edge has cancelled the call.
 	Cancelled chan struct{}
-	// Mute, if set by the handler, suppresses the frame that ends the response. This imitates older client
-	// libraries, which send none after a handler has failed.
+	// Mute, if set by the handler, leaves the response unfinished: the frame that ends it is not sent. This
+	// imitates older client libraries, which omit that frame after a handler has failed.
 	Mute bool
 
 	worker          *Worker
@@ -45,7 +45,7 @@ func Frame(frameType byte, callID string, payload []byte) []byte {
 func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
 	if len(message) < 42 || int(binary.BigEndian.Uint32(message[38:])) != len(message)-42 ||
 		(message[0] == 0x12) != (message[37] == 1) {
-		w.recordFault("invalid frame: %.50q", message)
+		w.recordProtocolViolation("invalid frame: %.50q", message)
 		return
 	}
 	id, payload := string(message[1:37]), message[42:]
@@ -54,7 +54,7 @@ func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
 		x = &Exchange{worker: w, callID: id, Cancelled: make(chan struct{})}
 		x.bodyChanged, exchanges[id] = sync.NewCond(&x.mu), x
 		if err := json.Unmarshal(payload, &x.Call); err != nil {
-			w.recordFault("invalid JSON in the start frame of a call: %v", err)
+			w.recordProtocolViolation("invalid JSON in the start frame of a call: %v", err)
 		}
 		go x.runHandler()
 	case x == nil: // unknown or finished call
@@ -66,7 +66,7 @@ func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
 		x.appendBody(nil)
 	default: // end of the request
 		x.appendBody(nil)
-		if x.Path != "wait" { // tests cancel calls to the path "wait" later, so those stay in the map
+		if x.Path != "wait" { // keep calls to the path "wait": tests cancel those later
 			delete(exchanges, id)
 		}
 	}
@@ -113,7 +113,8 @@ func (x *Exchange) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Send writes a frame for this call on the worker's current connection, which may be newer than the call.
+// Send writes a frame for this call on the worker's current connection. If the worker has reconnected, that
+// is not the connection on which the call arrived.
 func (x *Exchange) Send(frameType byte, payload []byte) error {
 	return x.worker.Send(websocket.BinaryMessage, Frame(frameType, x.callID, payload))
 }

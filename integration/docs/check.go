@@ -13,7 +13,8 @@ import (
 	"unicode"
 )
 
-// repository is an index of the files that are committed or could be. All paths are relative to root.
+// repository is an index of the source files: those that git tracks, and untracked ones that it does not
+// ignore. All paths are relative to root.
 type repository struct {
 	root       string
 	files      []string
@@ -42,8 +43,8 @@ var (
 	repoPathPattern   = regexp.MustCompile(
 		`(?:^|[\s"'(\x60])((?:edge|queue|scaler|shared|deploy|integration|docs|\.tools|\.ci)/[\w./*-]*\w)`)
 	testRefPattern = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
-	// sectionRefPattern matches a numbered section of an unnamed document, which a reader cannot look up.
-	// References that match rfcSectionPattern are exempt.
+	// sectionRefPattern matches references by section sign or law number. They are rejected because they do
+	// not name a document that a reader could open. References that match rfcSectionPattern are exempt.
 	sectionRefPattern = regexp.MustCompile(`§|\b[Ll]aw \d`)
 	rfcSectionPattern = regexp.MustCompile(`RFC \d+,? §`)
 )

@@ -19,13 +19,13 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-const compatibilityRetries = `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[1,1],"HttpStatusRetries":[500,502,503]}}`
+const asyncRetryConfigJSON = `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[1,1],"HttpStatusRetries":[500,502,503]}}`
 
 // compatibilityFunctions returns the functions that testCompatibilityCases needs.
 func compatibilityFunctions() []harness.Function {
 	return []harness.Function{
 		{Name: "fibonacci", Annotations: map[string]string{
-			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": compatibilityRetries,
+			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": asyncRetryConfigJSON,
 			"TimeoutSecondBeforeSetReplicasMin": "600",
 		}},
 		{Name: "sleeper"}, {Name: "other"},
@@ -39,13 +39,13 @@ func compatibilityFunctions() []harness.Function {
 }
 
 // testCompatibilityCases checks the externally visible behaviour that callers of SlimFaas for .NET rely on.
-// functions is the number of functions in the cluster.
+// functionCount is the number of functions in the cluster.
 //
 // Labels such as A12 are the numbers of the compatibility cases. The remaining cases are unit tests, or are
 // listed in docs/compatibility.md with the reason for the difference.
-func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Records, functionCount int) {
+func testCompatibilityCases(t *testing.T, c *cluster.Cluster, records harness.Records, functionCount int) {
 	lastRequest := func() harness.Record {
-		all := rec.Requests(t, "fibonacci")
+		all := records.Requests(t, "fibonacci")
 		if len(all) == 0 {
 			return harness.Record{}
 		}
@@ -96,7 +96,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			t.Fatalf("returned %d", res.StatusCode)
 		}
 		c.Eventually(3*time.Second, "the function notices", func() error {
-			for _, r := range rec.All(t, "fibonacci") {
+			for _, r := range records.All(t, "fibonacci") {
 				if r.Phase == "end" && r.Aborted && strings.HasPrefix(r.URI, "/abort") {
 					return nil
 				}
@@ -121,7 +121,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		random := rand.NewChaCha8([32]byte{1})
 		_, _ = random.Read(body)
 		text := []byte(fmt.Sprintf("%x", body))[:3<<20]
-		// No length: chunked.
+		// MultiReader hides the length, so the body is sent with chunked encoding.
 		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.URL(0)+"/function/fibonacci/large",
 			io.MultiReader(bytes.NewReader(text)))
 		res, err := cluster.Client.Do(req)
@@ -143,7 +143,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		var got []harness.Record
 		c.Eventually(20*time.Second, fmt.Sprintf("%d deliveries of %s", attempts, key), func() error {
 			got = nil
-			for _, r := range rec.Requests(t, "fibonacci") {
+			for _, r := range records.Requests(t, "fibonacci") {
 				if harness.RequestKey(r) == key {
 					got = append(got, r)
 				}
@@ -281,7 +281,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				call["LastStatus"] != 202.0 {
 				t.Errorf("%v", call)
 			}
-			if n := len(rec.Requests(t, "accepting")); n != 1 {
+			if n := len(records.Requests(t, "accepting")); n != 1 {
 				t.Errorf("the function was called %d times", n)
 			}
 		})
@@ -408,13 +408,13 @@ func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 		},
 		{Name: "ring1", Annotations: map[string]string{"DependsOn": "ring2"}},
 		{Name: "ring2", Annotations: map[string]string{"DependsOn": "ring1"}},
-	}, func(c *cluster.Cluster, rec harness.Records) {
+	}, func(c *cluster.Cluster, records harness.Records) {
 		status, body, err := c.Get(0, "/function/front/?ms=12000")
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
 		firstRecord := func(f string) harness.Record {
-			lines := rec.All(t, f)
+			lines := records.All(t, f)
 			if len(lines) == 0 {
 				t.Fatalf("%s never listened", f)
 			}
@@ -425,7 +425,7 @@ func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 			t.Errorf("listening in the order base %d, middle %d, front %d", base.AtMs, middle.AtMs, front.AtMs)
 		}
 		for _, f := range []string{"base", "middle"} {
-			if n := len(rec.All(t, f)); n != 1 {
+			if n := len(records.All(t, f)); n != 1 {
 				t.Errorf("%s was restarted while front was busy: %d", f, n)
 			}
 		}

@@ -25,9 +25,9 @@ const (
 // TestData checks, on three queue nodes and two edges, the data API behaviour that our documentation promises
 // and that callers of SlimFaas for .NET rely on.
 func TestData(t *testing.T) {
-	rec := harness.NewRecords(t)
+	records := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
-		Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "fibonacci1"}),
+		Edges: 2, Functions: records.FunctionsYAML(harness.Function{Name: "fibonacci1"}),
 		Env: []string{
 			fmt.Sprint("QUEUE_STORE_BYTES=", storeCapacity), fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxFileBytes),
 			"EDGE_TRUSTED_PROXIES=127.0.0.1/32",
@@ -69,8 +69,8 @@ func testDotNetTourScript(data harness.DataClient) {
 		}
 		return id
 	}
-	set := generatedID(data.Expect("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
-	otherEdge.Expect("GET sets/"+set, "", 200, "tour value")
+	setID := generatedID(data.Expect("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
+	otherEdge.Expect("GET sets/"+setID, "", 200, "tour value")
 	data.Expect("POST sets/T-value", "ready", 200, `"T-value"`)
 	otherEdge.Expect("GET sets", "", 200, harness.AnyBody)
 	for _, step := range [][2]string{{"incr", "1"}, {"incrby?by=10", "11"}, {"decr", "10"}, {"decrby?by=2", "8"}} {
@@ -86,14 +86,14 @@ func testDotNetTourScript(data harness.DataClient) {
 		data.T.Errorf("before its expiry: %v", got)
 	}
 	otherEdge.WaitForExpiry("sets/T-ttl")
-	hashset := generatedID(data.Expect("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
-	otherEdge.Expect("GET hashsets/"+hashset, "", 200, "hashset sample")
-	otherEdge.Expect("GET sets/"+hashset, "", 404, harness.AnyBody)
-	otherEdge.ExpectList("GET hashsets?prefix="+hashset, hashset+"=later")
-	file := data.Expect("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
-	otherEdge.Expect("GET files/"+file, "", 200, "a text")
-	otherEdge.ExpectList("GET files?prefix="+file, file+"=later")
-	for _, path := range []string{"sets/" + set, "hashsets/" + hashset, "files/" + file} {
+	hashsetID := generatedID(data.Expect("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
+	otherEdge.Expect("GET hashsets/"+hashsetID, "", 200, "hashset sample")
+	otherEdge.Expect("GET sets/"+hashsetID, "", 404, harness.AnyBody)
+	otherEdge.ExpectList("GET hashsets?prefix="+hashsetID, hashsetID+"=later")
+	fileID := data.Expect("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
+	otherEdge.Expect("GET files/"+fileID, "", 200, "a text")
+	otherEdge.ExpectList("GET files?prefix="+fileID, fileID+"=later")
+	for _, path := range []string{"sets/" + setID, "hashsets/" + hashsetID, "files/" + fileID} {
 		data.Expect("DELETE "+path, "", 204, "")
 		otherEdge.Expect("GET "+path, "", 404, "Nothing has this id")
 		data.Expect("DELETE "+path, "", 204, "")
@@ -101,23 +101,23 @@ func testDotNetTourScript(data harness.DataClient) {
 }
 
 func testListOrder(data harness.DataClient) {
-	for table, want := range map[string]string{
+	for collection, want := range map[string]string{
 		"sets": "b=-1 d=-1 c=later a=later", "hashsets": "b=null d=null c=later a=later",
 		"files": "a=later b=-1 c=later d=-1",
 	} {
-		data.Expect("GET "+table, "", 200, "[]")
+		data.Expect("GET "+collection, "", 200, "[]")
 		for _, query := range []string{"id=d", "id=a&ttl=900000", "id=b", "id=c&ttl=300000", "id=e&ttl=0"} {
-			data.Expect("POST "+table+"?"+query, "x", 200, harness.AnyBody)
+			data.Expect("POST "+collection+"?"+query, "x", 200, harness.AnyBody)
 		}
-		data.ExpectList("GET "+table, want)
-		first, link := data.List("GET " + table + "?limit=3")
+		data.ExpectList("GET "+collection, want)
+		firstPage, link := data.List("GET " + collection + "?limit=3")
 		next := regexp.MustCompile(`^</data/(.*)>; rel="next"$`).FindStringSubmatch(link)
 		if next == nil {
-			data.T.Fatalf("%s has the link %q", first, link)
+			data.T.Fatalf("%s has the link %q", firstPage, link)
 		}
 		secondPage, link := data.List("GET " + next[1])
-		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(first+" "+secondPage, ""); ids != "abcd" || link != "" {
-			data.T.Errorf("the pages of %s: %s, %s, then %q", table, first, secondPage, link)
+		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(firstPage+" "+secondPage, ""); ids != "abcd" || link != "" {
+			data.T.Errorf("the pages of %s: %s, %s, then %q", collection, firstPage, secondPage, link)
 		}
 	}
 }
@@ -196,14 +196,14 @@ func testInvalidDataRequests(data harness.DataClient) {
 		}
 	}
 	address := strings.TrimPrefix(data.Cluster.URL(0), "http://")
-	for target, status := range map[string]int{
+	for pathAndLength, status := range map[string]int{
 		"sets/" + tooLongID + " 5": 400, "files?id=" + tooLongID + " 5000000": 400, "files?ttl=abc 5000000": 400,
 		"sets/large 1048577": 413, fmt.Sprint("files ", maxFileBytes+1): 413,
 	} {
-		path, length, _ := strings.Cut(target, " ")
-		head := fmt.Sprintf("POST /data/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %s\r\n\r\n", path, length)
-		if got := harness.SendRawRequest(data.T, address, head); got != status {
-			data.T.Errorf("%.40s, before the body is sent: %d, want %d", target, got, status)
+		path, length, _ := strings.Cut(pathAndLength, " ")
+		requestHeader := fmt.Sprintf("POST /data/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %s\r\n\r\n", path, length)
+		if got := harness.SendRawRequest(data.T, address, requestHeader); got != status {
+			data.T.Errorf("%.40s, before the body is sent: %d, want %d", pathAndLength, got, status)
 		}
 	}
 	for request, wantError := range map[string]string{
@@ -226,23 +226,24 @@ func testInvalidDataRequests(data harness.DataClient) {
 }
 
 func testConditionalRequests(data harness.DataClient) {
-	for _, table := range []string{"sets", "hashsets", "files"} {
-		write, path := "POST "+table+"?id=guarded", table+"/guarded"
+	for _, collection := range []string{"sets", "hashsets", "files"} {
+		write, path := "POST "+collection+"?id=guarded", collection+"/guarded"
 		data.Expect(write, "no", 412, "nothing has this id", "If-Match: *")
-		first := data.Expect(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
-		if got := data.Expect(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != first {
-			data.T.Errorf("%s: the 412 has the ETag %q, want %s", table, got.Header.Get("ETag"), first)
+		firstETag := data.Expect(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
+		if got := data.Expect(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != firstETag {
+			data.T.Errorf("%s: the 412 has the ETag %q, want %s", collection, got.Header.Get("ETag"), firstETag)
 		}
-		data.Expect("GET "+path, "", 304, "", "If-None-Match: "+first)
-		second := data.Expect(write, "second", 200, harness.AnyBody, "If-Match: "+first)
-		data.Expect(write, "no", 412, harness.AnyBody, "If-Match: "+first)
-		data.Expect("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+first)
-		if got := data.Expect("GET "+path, "", 200, "second", "If-None-Match: "+first); got.ETag() != second.ETag() {
-			data.T.Errorf("%s: the ETag %d was written, and %d is read", table, second.ETag(), got.ETag())
+		data.Expect("GET "+path, "", 304, "", "If-None-Match: "+firstETag)
+		secondWrite := data.Expect(write, "second", 200, harness.AnyBody, "If-Match: "+firstETag)
+		data.Expect(write, "no", 412, harness.AnyBody, "If-Match: "+firstETag)
+		data.Expect("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+firstETag)
+		if got := data.Expect("GET "+path, "", 200, "second", "If-None-Match: "+firstETag); got.ETag() != secondWrite.ETag() {
+			data.T.Errorf("%s: the ETag %d was written, and %d is read", collection, secondWrite.ETag(), got.ETag())
 		}
-		data.Expect("DELETE "+path, "", 204, "", "If-Match: "+second.Header.Get("ETag"))
-		if third := data.Expect(write, "third", 200, harness.AnyBody, "If-None-Match: *"); third.ETag() <= second.ETag() {
-			data.T.Errorf("%s: the ETag %d follows %d", table, third.ETag(), second.ETag())
+		data.Expect("DELETE "+path, "", 204, "", "If-Match: "+secondWrite.Header.Get("ETag"))
+		if thirdWrite := data.Expect(write, "third", 200, harness.AnyBody,
+			"If-None-Match: *"); thirdWrite.ETag() <= secondWrite.ETag() {
+			data.T.Errorf("%s: the ETag %d follows %d", collection, thirdWrite.ETag(), secondWrite.ETag())
 		}
 	}
 }
@@ -268,16 +269,18 @@ func testDataIdempotencyKeys(data harness.DataClient) {
 
 func testLongPolls(data harness.DataClient) {
 	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
-	// pollDuring starts a long poll, sends change once the poll has had time to begin, and checks the poll's
-	// response.
-	pollDuring := func(change, body string, status int, text string, headers ...string) harness.DataResponse {
+	// pollDuring starts a long poll, sends changeRequest once the poll has had time to begin, and checks the
+	// poll's response. It returns the response to changeRequest.
+	pollDuring := func(
+		changeRequest, body string, wantStatus int, wantBody string, headers ...string,
+	) harness.DataResponse {
 		data.T.Helper()
 		changeResponse := make(chan harness.DataResponse, 1)
-		time.AfterFunc(300*time.Millisecond, func() { changeResponse <- data.Do(change, body) })
+		time.AfterFunc(300*time.Millisecond, func() { changeResponse <- data.Do(changeRequest, body) })
 		start := time.Now()
-		otherEdge.Expect("GET sets/awaited?wait=60s", "", status, text, headers...)
+		otherEdge.Expect("GET sets/awaited?wait=60s", "", wantStatus, wantBody, headers...)
 		if took := time.Since(start); took > 20*time.Second {
-			data.T.Errorf("after %s the long poll returned in %v", change, took)
+			data.T.Errorf("after %s the long poll returned in %v", changeRequest, took)
 		}
 		return <-changeResponse
 	}
@@ -291,12 +294,12 @@ func testLongPolls(data harness.DataClient) {
 	}
 	// Long polls share one request to the queue, which must continue after the first poll has ended.
 	var waiters sync.WaitGroup
-	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(lastWrite)
+	secondValue, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(lastWrite)
 	waiters.Go(func() { otherEdge.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
 	for range 3 {
-		waiters.Go(func() { otherEdge.Expect("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
+		waiters.Go(func() { otherEdge.Expect("GET sets/awaited?wait=60s", "", 200, secondValue, ifNoneMatchFirst) })
 	}
-	lastWrite = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
+	lastWrite = pollDuring("POST sets/awaited", secondValue, 200, secondValue, ifNoneMatchFirst)
 	waiters.Wait()
 	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(lastWrite))
 	lastWrite = data.Expect("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
@@ -354,8 +357,8 @@ func testDataDocExamples(data harness.DataClient) {
 		data.T.Fatal(err)
 	}
 	script, wantOutputs := `set -e; curl() { command curl -sS "$@"; }`, []string{}
-	localize := strings.NewReplacer("\\\n", "", "http://127.0.0.1:30021", data.Cluster.URL(0))
-	for line := range strings.Lines(localize.Replace(string(page))) {
+	exampleRewriter := strings.NewReplacer("\\\n", "", "http://127.0.0.1:30021", data.Cluster.URL(0))
+	for line := range strings.Lines(exampleRewriter.Replace(string(page))) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
 			command, wantOutput, _ := strings.Cut(command, "  # ")
 			script += "\n" + command + "\nprintf '\\036'"
@@ -406,19 +409,20 @@ func testDataCLI(data harness.DataClient) {
 	cli.Run("data put typed-4 @nowhere", 1, "nowhere")
 }
 
+// testReadsWriteNoLogEntries checks that reads are served without appending to the Raft log.
 func testReadsWriteNoLogEntries(data harness.DataClient) {
 	data.Expect("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
-	const reads = 30
+	const readCount = 30
 	leader := data.Cluster.QueueLeader(0)
 	entriesBefore := harness.QueueNodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
-	for range reads {
+	for range readCount {
 		for _, request := range []string{"GET sets/a", "GET files/read", "GET hashsets"} {
 			data.Expect(request, "", 200, harness.AnyBody)
 		}
 	}
 	// Statistics and expiring values cause a few entries.
 	if entries := harness.QueueNodeMetric(data.T, data.Cluster, leader,
-		"slimfaas_raft_log_entries_total") - entriesBefore; entries >= reads/2 {
-		data.T.Errorf("%d reads of each kind made %.0f entries", reads, entries)
+		"slimfaas_raft_log_entries_total") - entriesBefore; entries >= readCount/2 {
+		data.T.Errorf("%d reads of each kind made %.0f entries", readCount, entries)
 	}
 }

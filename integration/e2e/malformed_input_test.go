@@ -25,28 +25,29 @@ import (
 // such as E3 refer to the faults in docs/develop/testing.md.
 func TestChaosInput(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	rec := harness.NewRecords(t)
-	function := &faultyFunction{}
-	function.listen(t)
-	parsers := startParserFunctions(t)
+	records := harness.NewRecords(t)
+	faultyServer := &faultyFunction{}
+	faultyServer.listen(t)
+	// These functions parse HTTP with different parsers, for the request smuggling test.
+	parserFunctions := startParserFunctions(t)
 	functions := []harness.Function{
 		{Name: "echo", Annotations: map[string]string{"ReplicasMin": "1"}},
 		{Name: "crowded", Env: map[string]string{"START_DELAY_MS": "1000"}},
 		{
-			Name: "misbehaving", DebugURL: function.url,
+			Name: "misbehaving", DebugURL: faultyServer.url,
 			Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`},
 		},
 	}
-	for name, url := range parsers.urls {
+	for name, url := range parserFunctions.urls {
 		functions = append(functions, harness.Function{Name: name, DebugURL: url})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: records.FunctionsYAML(functions...)})
 	c.Eventually(20*time.Second, "a function that responds", func() error {
 		status, body, err := c.Get(0, "/function/echo/")
 		return harness.CheckStatus(status, 200, body, err)
 	})
 	pid := c.PID("edge-0")
-	goroutinesBefore, beforeMiB := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
+	goroutinesBefore, residentMiBBefore := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
 	t.Run("parts", func(t *testing.T) {
 		t.Run("E3SlowHeaders", func(t *testing.T) {
 			t.Parallel() // this subtest mostly waits
@@ -61,15 +62,15 @@ func TestChaosInput(t *testing.T) {
 		})
 		t.Run("E2Smuggling", func(t *testing.T) {
 			t.Parallel() // this subtest mostly waits
-			testRequestSmuggling(t, c.With(t), harness.NewChaos(t), parsers)
+			testRequestSmuggling(t, c.With(t), harness.NewChaos(t), parserFunctions)
 		})
 		t.Run("Sequential", func(t *testing.T) {
 			t.Parallel()
 			c := c.With(t)
-			t.Run("E1Malformed", func(t *testing.T) { testMalformedRequests(t, c, chaos, rec) })
+			t.Run("E1Malformed", func(t *testing.T) { testMalformedRequests(t, c, chaos, records) })
 			t.Run("E6Floods", func(t *testing.T) { testHTTP2Floods(t, c, chaos) })
-			t.Run("E9E11Misbehaving", func(t *testing.T) { testFaultyFunctions(t, c, chaos, function) })
-			t.Run("E14Stampede", func(t *testing.T) { testColdStartStampede(t, c, chaos, rec) })
+			t.Run("E9E11Misbehaving", func(t *testing.T) { testFaultyFunctions(t, c, chaos, faultyServer) })
+			t.Run("E14Stampede", func(t *testing.T) { testColdStartStampede(t, c, chaos, records) })
 			t.Run("E15UnknownNames", func(t *testing.T) { testUnknownNamesLeakNothing(t, c, chaos) })
 		})
 	})
@@ -82,7 +83,7 @@ func TestChaosInput(t *testing.T) {
 	if currentPID := c.PID("edge-0"); currentPID != pid {
 		t.Errorf("the edge has died: process %d, was %d", currentPID, pid)
 	}
-	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), beforeMiB)
+	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), residentMiBBefore)
 	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil ||
 		bytes.Contains(raw, []byte("panic")) {
 		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
@@ -183,28 +184,29 @@ var malformedRequests = []string{
 
 // testMalformedRequests sends malformedRequests and random mutations of them. A rejected request must not
 // reach the function.
-func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
+func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, records harness.Records) {
 	type testRequest struct {
 		id, request string
 	}
-	work := make(chan testRequest)
+	requests := make(chan testRequest)
 	var rejectionsByID sync.Map // id → description of the request and its response
-	var rejectedCount, closedSilently atomic.Int64
+	var rejectedCount, closedWithoutResponseCount atomic.Int64
 	var senders sync.WaitGroup
 	for range 16 {
 		senders.Go(func() {
-			for s := range work {
-				respBody := rawExchange(t, c, s.request)
+			for testCase := range requests {
+				rawResponse := sendRawAndReadResponse(t, c, testCase.request)
 				switch {
-				case len(respBody) == 0:
-					closedSilently.Add(1)
-				case bytes.HasPrefix(respBody, []byte("HTTP/1.1 500")):
-					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
-				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) &&
-					(respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
+				case len(rawResponse) == 0:
+					closedWithoutResponseCount.Add(1)
+				case bytes.HasPrefix(rawResponse, []byte("HTTP/1.1 500")):
+					t.Errorf("%q got %q: a client error must not be reported as 500", testCase.request, rawResponse)
+				case bytes.HasPrefix(rawResponse, []byte("HTTP/1.")) &&
+					(rawResponse[9] == '4' || bytes.Contains(rawResponse, []byte("urn:slimfaas:"))) &&
 					// A 502 or an unreadable body means that the request had already been forwarded.
-					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")):
-					rejectionsByID.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
+					!bytes.HasPrefix(rawResponse[9:], []byte("502")) &&
+					!bytes.Contains(rawResponse, []byte("The body cannot be read")):
+					rejectionsByID.Store(testCase.id, fmt.Sprintf("%q was answered %q", testCase.request, rawResponse))
 					rejectedCount.Add(1)
 				}
 			}
@@ -217,16 +219,16 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 		if i >= len(malformedRequests) {
 			request = mutateRequest(chaos, request)
 		}
-		work <- testRequest{id, request}
+		requests <- testRequest{id, request}
 	}
-	close(work)
+	close(requests)
 	senders.Wait()
 	t.Logf("%d requests, %d rejected, %d closed without a response",
-		totalCount, rejectedCount.Load(), closedSilently.Load())
+		totalCount, rejectedCount.Load(), closedWithoutResponseCount.Load())
 	if rejectedCount.Load() < int64(totalCount/4) {
 		t.Error("too few requests were rejected; the test input is not malformed enough")
 	}
-	for _, r := range rec.Requests(t, "echo") {
+	for _, r := range records.Requests(t, "echo") {
 		if offset := strings.Index(r.URI, "id"); offset >= 0 && len(r.URI) >= offset+18 {
 			if description, ok := rejectionsByID.Load(r.URI[offset : offset+18]); ok {
 				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, description)
@@ -262,9 +264,9 @@ func mutateRequest(chaos harness.Chaos, request string) string {
 	return string(b)
 }
 
-// rawExchange sends request on a new connection and returns up to 4 KiB of what arrives before the connection
-// is closed.
-func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
+// sendRawAndReadResponse sends request on a new connection and returns up to 4 KiB of what arrives before the
+// connection is closed.
+func sendRawAndReadResponse(t *testing.T, c *cluster.Cluster, request string) []byte {
 	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
 	if err != nil {
 		t.Errorf("the edge does not accept a connection: %v", err)
@@ -274,12 +276,12 @@ func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	_, _ = io.WriteString(conn, request)
 	_ = conn.(*net.TCPConn).CloseWrite()
-	respBody, err := io.ReadAll(io.LimitReader(conn, 4<<10))
+	rawResponse, err := io.ReadAll(io.LimitReader(conn, 4<<10))
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		t.Errorf("%q got neither a response nor a close", request)
 	}
-	return respBody
+	return rawResponse
 }
 
 // testSlowHeaders checks that connections that send their header one byte per second are closed at the header
@@ -303,7 +305,7 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 			openCount.Add(-1)
 		})
 	}
-	ticker, calls := time.NewTicker(time.Second), 0
+	ticker, otherCallCount := time.NewTicker(time.Second), 0
 	defer ticker.Stop()
 	for openCount.Load() > 0 {
 		status, body, err := c.Get(0, "/function/echo/")
@@ -311,7 +313,7 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 			t.Errorf("meanwhile: %v", err)
 			break
 		}
-		calls++
+		otherCallCount++
 		select {
 		case <-ticker.C:
 			for _, conn := range conns {
@@ -323,7 +325,7 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	}
 	wg.Wait()
 	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile",
-		len(conns), closedLateCount.Load(), headerTimeout+time.Second, calls)
+		len(conns), closedLateCount.Load(), headerTimeout+time.Second, otherCallCount)
 	if closedLateCount.Load() > 0 && chaos.IsFullSize {
 		t.Errorf("%d were closed late", closedLateCount.Load())
 	}
@@ -336,7 +338,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 	var wg sync.WaitGroup
 	var closedLateCount, stillOpenCount atomic.Int64
 	start := time.Now()
-	checkClosed := func(conn net.Conn, limit time.Duration, respBody string) {
+	checkClosed := func(conn net.Conn, limit time.Duration, wantResponsePrefix string) {
 		_ = conn.SetReadDeadline(start.Add(limit + 20*time.Second))
 		raw, err := io.ReadAll(io.LimitReader(conn, 1<<10))
 		var timeout net.Error
@@ -345,8 +347,8 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 			stillOpenCount.Add(1)
 		case time.Since(start) > limit+15*time.Second: // the edge checks the rate only periodically
 			closedLateCount.Add(1)
-		case !strings.HasPrefix(string(raw), respBody):
-			t.Errorf("disconnected with %q, want %q", raw, respBody)
+		case !strings.HasPrefix(string(raw), wantResponsePrefix):
+			t.Errorf("disconnected with %q, want %q", raw, wantResponsePrefix)
 		}
 	}
 	slowUploads := harness.OpenConnections(t, c, chaos.ChooseSize(50, 500),
@@ -399,12 +401,12 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 				return
 			}
 			defer res.Body.Close()
-			for totalCount := 0; ; harness.Sleep(time.Second) {
+			for bytesRead := 0; ; harness.Sleep(time.Second) {
 				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
-				totalCount += n
+				bytesRead += n
 				if err != nil {
-					if totalCount != 614400 || res.StatusCode != 200 {
-						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, totalCount, err)
+					if bytesRead != 614400 || res.StatusCode != 200 {
+						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, bytesRead, err)
 					}
 					return
 				}
@@ -430,12 +432,13 @@ func http2Frame(frameType, flags byte, stream uint32, payload []byte) []byte {
 // or tolerate each connection without affecting other callers.
 func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	const (
+		// HTTP/2 frame types, then frame flags.
 		headers, reset, settings, ping, continuation = 1, 3, 4, 6, 9
 		endStream, endHeaders                        = 1, 4
 	)
 	// The HPACK encoding of GET http://e/.
 	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
-	totalCount := chaos.ChooseSize(4000, 50_000)
+	floodSize := chaos.ChooseSize(4000, 50_000)
 	for name, nextFrames := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
@@ -469,7 +472,7 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 		var reader sync.WaitGroup
 		reader.Go(func() { _, _ = io.Copy(io.Discard, conn) })
 		framesSent := 0
-		for ; framesSent < totalCount; framesSent++ {
+		for ; framesSent < floodSize; framesSent++ {
 			if _, err := conn.Write(nextFrames(framesSent)); err != nil {
 				break
 			}
@@ -480,8 +483,8 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 		}
 		_ = conn.Close()
 		reader.Wait()
-		t.Logf("%s: %d of %d frames were taken", name, framesSent, totalCount)
-		if name == "continuation" && framesSent == totalCount {
+		t.Logf("%s: %d of %d frames were taken", name, framesSent, floodSize)
+		if name == "continuation" && framesSent == floodSize {
 			t.Error("the edge accepted an endless header block")
 		}
 	}
@@ -489,7 +492,7 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 
 // testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
 // replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
-func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
+func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, records harness.Records) {
 	totalCount := chaos.ChooseSize(1500, 10_000)
 	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: totalCount}}
 	defer client.CloseIdleConnections()
@@ -524,7 +527,7 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 			succeeded.Load(), rejected.Load(), otherFailures.Load(), failure.Load())
 	}
 	processStarts := 0
-	for _, r := range rec.All(t, "crowded") {
+	for _, r := range records.All(t, "crowded") {
 		if r.Phase == "listen" {
 			processStarts++
 		}
@@ -537,7 +540,7 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 // testUnknownNamesLeakNothing checks that requests for many unknown names add no metric series and no memory.
 func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	pid := c.PID("edge-0")
-	request404 := func(i int) error {
+	expectNotFound := func(i int) error {
 		path := []string{
 			"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d",
 			"/nothing%d",
@@ -549,7 +552,7 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 		return nil
 	}
 	for i := range 5 { // the first rejection on each route creates its series
-		if err := request404(i); err != nil {
+		if err := expectNotFound(i); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -560,7 +563,7 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 	for w := range 8 {
 		wg.Go(func() {
 			for i := w; i < totalCount; i += 8 {
-				if err := request404(i); err != nil {
+				if err := expectNotFound(i); err != nil {
 					t.Error(err)
 					return
 				}

@@ -60,19 +60,20 @@ func medianUsage(samples []resourceUsage) resourceUsage {
 	}
 }
 
-// TestChaosSoak runs a steady mixed load for ten minutes, with a function that keeps sleeping and waking.
-// Resource usage in the last minute must match that in the second minute. A short run would reveal no leak,
-// so the test runs only at full size.
+// TestChaosSoak runs a steady mixed load for ten minutes, with a function that keeps scaling to zero and
+// waking. Between the second and the last minute, the goroutines and open files of each process may grow by
+// at most 10 % plus 10. Memory is only logged. A short run would reveal no leak, so the test runs only under
+// `make chaos`, which selects the full-size workloads.
 func TestChaosSoak(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	if !chaos.IsFullSize {
 		t.Skip("ten minutes long: make chaos RUN='^TestChaosSoak$'")
 	}
-	minutes := chaos.ChooseSize(0, 10)
-	rec := harness.NewRecords(t)
+	minutes := chaos.ChooseSize(0, 10) // 10; the value for quick runs is unused
+	records := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},
-		Functions: rec.FunctionsYAML(
+		Functions: records.FunctionsYAML(
 			harness.Function{
 				Name:        "busy",
 				Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"},
@@ -84,8 +85,8 @@ func TestChaosSoak(t *testing.T) {
 	var load sync.WaitGroup
 	stop := make(chan struct{})
 	callsByPath := map[string]int{}
-	var mu sync.Mutex // guards calls
-	callEvery := func(interval time.Duration, method, path string, want int) {
+	var mu sync.Mutex // guards callsByPath
+	callEvery := func(interval time.Duration, method, path string, wantStatus int) {
 		load.Go(func() {
 			for i := 0; ; i++ {
 				select {
@@ -94,7 +95,7 @@ func TestChaosSoak(t *testing.T) {
 				case <-time.After(interval):
 				}
 				status, body, err := c.Do(i%2, method, path, nil, bytes.Repeat([]byte("x"), 200))
-				if err != nil || status != want {
+				if err != nil || status != wantStatus {
 					t.Errorf("%s %s: %d %s %v", method, path, status, body, err)
 				}
 				mu.Lock()
@@ -150,9 +151,10 @@ func TestChaosSoak(t *testing.T) {
 	}
 	t.Logf("calls made: %v", callsByPath)
 	for _, counters := range c.WaitForAgreement(30 * time.Second) {
-		for function, f := range counters.Functions {
-			if !f.IsConserved() {
-				t.Errorf("%s: %s counts %+v", counters.Node, function, f)
+		for function, callCounts := range counters.Functions {
+			// Every accepted call must have finished or still be in the queue.
+			if !callCounts.IsConserved() {
+				t.Errorf("%s: %s counts %+v", counters.Node, function, callCounts)
 			}
 		}
 	}

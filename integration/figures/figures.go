@@ -21,31 +21,32 @@ const (
 	SmallerIsBetter                  // for example, latency or memory
 )
 
-// Print prints a measurement of SlimFaas (ours) next to that of the system it is compared with (peer).
-// threshold describes the limit for ratio, such as ">=1.60", and passed is whether ratio met that limit.
-func Print(w io.Writer, name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
+// Print prints a measurement of SlimFaas next to that of a peer, the system that it is compared with.
+// threshold describes the limit for ratio, such as ">=1.60", and is printed as "bar". passed is whether ratio
+// met that limit: the line ends in "ok" if so, and in "short" if the result fell short.
+func Print(w io.Writer, name, peerName string, slimfaasValue, peerValue, ratio float64, threshold string, passed bool) {
 	verdict := "short"
 	if passed {
 		verdict = "ok"
 	}
 	fmt.Fprintf(w, "figure %s ours=%s peer=%s:%s ratio=%.2f bar=%s %s\n",
-		name, formatNumber(ours), peerName, formatNumber(peer), ratio, threshold, verdict)
+		name, formatNumber(slimfaasValue), peerName, formatNumber(peerValue), ratio, threshold, verdict)
 }
 
 // PrintAgainstBase prints a measurement that was taken in alternating rounds with the current binaries and
-// those of an earlier commit. ours and base hold one value per round. A ratio above 1 means that ours is
-// better, in either direction. The ratio is the median of the per-round ratios, because background load
-// varies between rounds but affects both sides of a round alike.
-func PrintAgainstBase(w io.Writer, name string, direction Direction, ours, base []float64) {
-	ratios := make([]float64, min(len(ours), len(base)))
+// those of the base commit. currentValues and baseValues hold one value per round. A ratio above 1 means that
+// the current binaries are better, in either direction. The ratio is the median of the per-round ratios,
+// because background load varies between rounds but affects both sides of a round alike.
+func PrintAgainstBase(w io.Writer, name string, direction Direction, currentValues, baseValues []float64) {
+	ratios := make([]float64, min(len(currentValues), len(baseValues)))
 	for i := range ratios {
-		ratios[i] = ours[i] / base[i]
+		ratios[i] = currentValues[i] / baseValues[i]
 		if direction == SmallerIsBetter {
-			ratios[i] = base[i] / ours[i]
+			ratios[i] = baseValues[i] / currentValues[i]
 		}
 	}
 	ratio := Median(ratios)
-	Print(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minRatioToBaseCommit),
+	Print(w, name, "base", Median(currentValues), Median(baseValues), ratio, fmt.Sprint(minRatioToBaseCommit),
 		ratio >= minRatioToBaseCommit)
 	fmt.Fprintf(w, "       by round %.2f\n", ratios)
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// CallStatus is an async call as returned by /async-calls and /dead-letters. Tries is the number of delivery
-// attempts so far, and LastStatus and LastError describe the most recent one.
+// CallStatus is the status of an async call, as returned by /async-calls and, for calls that failed
+// permanently, by /dead-letters. Tries is the number of delivery attempts so far, and LastStatus and
+// LastError describe the most recent one.
 type CallStatus struct {
 	ID         string `json:"Id"`
 	Function   string
@@ -23,8 +24,8 @@ type CallStatus struct {
 	LastError  *string
 }
 
-// AsyncClient submits async calls through the first edge and inspects their state. The called functions run
-// the recorder, a test server that logs every request to Records.
+// AsyncClient submits async calls through the first edge (the SlimFaas proxy) and inspects their state. The
+// called functions run the recorder, a test server that logs every request; Records reads those logs.
 type AsyncClient struct {
 	T        *testing.T
 	Cluster  *cluster.Cluster
@@ -32,11 +33,11 @@ type AsyncClient struct {
 	Function string // the function that this test or subtest uses
 }
 
-// Send submits an async call. key is a label, chosen by the test, that identifies the call in the function's
-// records. query is appended to the URL, so it must start with "&". Send returns the response status, the
-// call's id, and the error body if the call was rejected.
+// Send submits an async call. callLabel, chosen by the test, is sent as the query parameter "key" and
+// identifies the call in the function's request log. extraQuery is appended to the URL, so it must start with
+// "&". Send returns the response status, the call's id, and the error body if the call was rejected.
 func (a AsyncClient) Send(
-	function, key, query string, header map[string]string,
+	function, callLabel, extraQuery string, header map[string]string,
 ) (status int, id string, problem Problem) {
 	a.T.Helper()
 	h := http.Header{}
@@ -44,20 +45,20 @@ func (a AsyncClient) Send(
 		h.Set(k, v)
 	}
 	status, respHeader, body, err := a.Cluster.Send(0, http.MethodPost,
-		"/async-function/"+function+"/work?key="+key+query, h, []byte(key))
+		"/async-function/"+function+"/work?key="+callLabel+extraQuery, h, []byte(callLabel))
 	if err != nil {
-		a.T.Fatalf("call %s: %v", key, err)
+		a.T.Fatalf("call %s: %v", callLabel, err)
 	}
 	_ = json.Unmarshal(body, &problem)
 	return status, respHeader.Get("SlimFaas-Element-Id"), problem
 }
 
 // Submit is like Send but fails the test unless the call is accepted.
-func (a AsyncClient) Submit(function, key, query string, header map[string]string) (id string) {
+func (a AsyncClient) Submit(function, callLabel, extraQuery string, header map[string]string) (id string) {
 	a.T.Helper()
-	status, id, problem := a.Send(function, key, query, header)
+	status, id, problem := a.Send(function, callLabel, extraQuery, header)
 	if status != http.StatusAccepted || id == "" {
-		a.T.Fatalf("call %s: %d %+v", key, status, problem)
+		a.T.Fatalf("call %s: %d %+v", callLabel, status, problem)
 	}
 	return id
 }
@@ -107,18 +108,18 @@ func (a AsyncClient) AdminRequest(method, path string) (counts map[string]int) {
 	return counts
 }
 
-// DeliveryCount returns how many times the function has received the call with this key.
-func (a AsyncClient) DeliveryCount(function, key string) (n int) {
+// DeliveryCount returns how many times the function has received the call with this label.
+func (a AsyncClient) DeliveryCount(function, callLabel string) (n int) {
 	for _, record := range a.Records.Requests(a.T, function) {
-		if RequestKey(record) == key {
+		if RequestKey(record) == callLabel {
 			n++
 		}
 	}
 	return n
 }
 
-// WaitForCounts waits until every queue node reports wantCounts for the function, and those counters account
-// for every accepted call.
+// WaitForCounts waits until every queue node reports wantCounts for the function, and the counts balance:
+// every accepted call has either finished or is still in the queue.
 func (a AsyncClient) WaitForCounts(function string, wantCounts history.Counts) {
 	a.T.Helper()
 	a.Cluster.Eventually(10*time.Second, "the counters of every node", func() error {
@@ -135,7 +136,8 @@ func (a AsyncClient) WaitForCounts(function string, wantCounts history.Counts) {
 	})
 }
 
-// Counts returns the function's counters on one queue node, or zero if they cannot be read.
+// Counts returns the function's numbers of async calls by state, as the first queue node reports them. They
+// are zero if the metrics cannot be read.
 func (a AsyncClient) Counts(function string) history.Counts {
 	nodes, err := a.Cluster.Counters()
 	if err != nil || len(nodes) == 0 {

@@ -19,7 +19,7 @@ import (
 )
 
 // RandomBody describes a reproducible pseudo-random request body of Size bytes. Key is a label that
-// identifies the body in requests and in the function's records.
+// identifies the body in requests and in the request log of the function that receives it.
 type RandomBody struct {
 	Key  string
 	Size int64
@@ -54,19 +54,21 @@ type LargeBodyClient struct {
 	Records Records
 }
 
-// Post submits an async call for b with the content read from src. A contentLength of -1 selects chunked
-// encoding. header holds alternating names and values.
+// Post submits an async call that is labelled with body.Key. The content is read from src rather than from
+// body, so that a test can slow down or break the upload. A contentLength of -1 selects chunked encoding.
+// headerPairs holds alternating names and values.
 func (l LargeBodyClient) Post(
-	ctx context.Context, edge int, b RandomBody, src io.Reader, contentLength int64, query string, header ...string,
+	ctx context.Context, edgeIndex int, body RandomBody, src io.Reader, contentLength int64, extraQuery string,
+	headerPairs ...string,
 ) (status int, id string, respBody string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost,
-		l.Cluster.URL(edge)+"/async-function/large/in?hash=1&key="+b.Key+query, src)
+		l.Cluster.URL(edgeIndex)+"/async-function/large/in?hash=1&key="+body.Key+extraQuery, src)
 	if err != nil {
 		return 0, "", "", err
 	}
 	req.ContentLength = contentLength
-	for i := 0; i < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
+	for i := 0; i < len(headerPairs); i += 2 {
+		req.Header.Set(headerPairs[i], headerPairs[i+1])
 	}
 	res, err := cluster.Client.Do(req)
 	if err != nil {
@@ -77,14 +79,15 @@ func (l LargeBodyClient) Post(
 	return res.StatusCode, res.Header.Get("SlimFaas-Element-Id"), string(text), err
 }
 
-// Submit posts b, checks that it is accepted, and returns the call's id.
+// Submit sends body as an async call, checks that the call is accepted, and returns its id.
 func (l LargeBodyClient) Submit(
-	edge int, b RandomBody, contentLength int64, query string, header ...string,
+	edgeIndex int, body RandomBody, contentLength int64, extraQuery string, headerPairs ...string,
 ) (id string) {
 	l.T.Helper()
-	status, id, respBody, err := l.Post(l.T.Context(), edge, b, b.Reader(), contentLength, query, header...)
+	status, id, respBody, err := l.Post(l.T.Context(), edgeIndex, body, body.Reader(), contentLength, extraQuery,
+		headerPairs...)
 	if err != nil || status != http.StatusAccepted {
-		l.T.Errorf("%s: %d %s %v", b.Key, status, respBody, err)
+		l.T.Errorf("%s: %d %s %v", body.Key, status, respBody, err)
 	}
 	return id
 }
@@ -95,7 +98,8 @@ func (l LargeBodyClient) WaitForSuccess(id string) (s CallStatus) {
 	return AsyncClient{l.T, l.Cluster, l.Records, "large"}.WaitForFinalState(id, "Succeeded")
 }
 
-// TrackPeakMemory records the peak anonymous memory of each queue node and edge until stop is closed.
+// TrackPeakMemory records the peak anonymous memory of each queue node and of both edges (proxies) until stop
+// is closed.
 func (l LargeBodyClient) TrackPeakMemory(peakMiBByProcess map[string]int, stop <-chan struct{}) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

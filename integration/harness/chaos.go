@@ -12,11 +12,14 @@ import (
 // much load the test generates (see docs/develop/testing.md).
 //
 // The seed is logged, and SEED=n repeats the same random choices, although the processes may still behave
-// differently. Tests are small by default. With SLIMFAAS_FULL=1, which `make chaos` sets, they run at full
-// size without the race detector and also enforce their time limits. CHAOS_PERCENT scales the full size.
+// differently.
+//
+// A test has two modes. By default it is a quick run with a small workload. With SLIMFAAS_FULL=1, which `make
+// chaos` sets, it is a full-size run: it uses its complete workload, runs without the race detector, and
+// enforces its time limits. CHAOS_PERCENT scales the complete workload.
 type Chaos struct {
 	*rand.Rand
-	IsFullSize bool // whether the test runs at full size
+	IsFullSize bool // true in a full-size run, false in a quick run
 }
 
 // NewChaos returns a Chaos configured from the environment.
@@ -31,16 +34,16 @@ func NewChaos(t *testing.T) Chaos {
 	return Chaos{rand.New(rand.NewPCG(seed, 1)), isFullSize}
 }
 
-// ChooseSize returns a workload size, such as a number of calls: normalSize by default, and fullSize, scaled
-// by CHAOS_PERCENT, in a full-size run.
-func (c Chaos) ChooseSize(normalSize, fullSize int) int {
+// ChooseSize returns the amount of work for the current mode, such as a number of calls or minutes:
+// quickRunValue in a quick run, and fullRunValue, scaled by CHAOS_PERCENT, in a full-size run.
+func (c Chaos) ChooseSize(quickRunValue, fullRunValue int) int {
 	if !c.IsFullSize {
-		return normalSize
+		return quickRunValue
 	}
 	if percent, err := strconv.Atoi(os.Getenv("CHAOS_PERCENT")); err == nil {
-		return max(1, fullSize*percent/100)
+		return max(1, fullRunValue*percent/100)
 	}
-	return fullSize
+	return fullRunValue
 }
 
 // RandomDuration returns a random duration from shortest to longest inclusive.

@@ -9,8 +9,8 @@ import (
 // ErrConditionNotMet is returned by a polled check whose condition does not hold yet.
 var ErrConditionNotMet = errors.New("not yet")
 
-// Sleep pauses in order to shape load, such as a client's think time or the duration of a fault. Do not use
-// it to wait for the system to reach a state; use Cluster.Eventually for that.
+// Sleep pauses for a duration that is part of the test's scenario, such as a client's think time or the
+// length of a fault. Do not use it to wait for the system to reach a state; use Cluster.Eventually for that.
 func Sleep(d time.Duration) { <-time.After(d) }
 
 // Must fails the test immediately if err is not nil.
@@ -21,8 +21,8 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// Receive returns the next value from a channel. It fails the test if none arrives within WorkerTimeout, a
-// generous limit that also suits tests without workers.
+// Receive returns the next value from a channel. It fails the test if none arrives within one minute (the
+// constant WorkerTimeout, which is shared with the tests of WebSocket workers).
 func Receive[T any](t *testing.T, ch <-chan T) (v T) {
 	t.Helper()
 	select {

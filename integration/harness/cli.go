@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// RunEdgeClient runs one of the bin/edge subcommands that call a running edge, such as `workers list`,
-// against url. apiKey may be empty. It returns the command's output.
+// RunEdgeClient runs bin/edge, the SlimFaas proxy's binary, as a command-line client. args is a subcommand,
+// such as `workers list`, that calls the running proxy at url. apiKey may be empty. It returns the command's
+// output.
 func RunEdgeClient(t *testing.T, url, apiKey string, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -25,7 +26,8 @@ func RunEdgeClient(t *testing.T, url, apiKey string, args ...string) (string, er
 	return string(out), err
 }
 
-// RunEdgeCommand runs bin/edge with only the given environment.
+// RunEdgeCommand runs bin/edge with env as its entire environment, and returns its output. Unlike
+// RunEdgeClient, it passes no address of a running proxy.
 func RunEdgeCommand(t *testing.T, env []string, args ...string) (string, error) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "edge"), args...)

@@ -19,11 +19,12 @@ type CallTiming struct {
 	EnqueuedAt time.Time
 }
 
-// EnqueueWork submits an async call to the function named "work" and returns its id. delay and
-// idempotencyKey, if not empty, set the headers SlimFaas-Delay and Idempotency-Key.
-func EnqueueWork(c *cluster.Cluster, delay, idempotencyKey string) (id string) {
+// EnqueueWork submits an async call to the function named "work" and returns its id. deliveryDelay (a
+// duration such as "1h") and idempotencyKey, if not empty, set the headers SlimFaas-Delay and
+// Idempotency-Key.
+func EnqueueWork(c *cluster.Cluster, deliveryDelay, idempotencyKey string) (id string) {
 	header := http.Header{}
-	for name, value := range map[string]string{"SlimFaas-Delay": delay, "Idempotency-Key": idempotencyKey} {
+	for name, value := range map[string]string{"SlimFaas-Delay": deliveryDelay, "Idempotency-Key": idempotencyKey} {
 		if value != "" {
 			header.Set(name, value)
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// DataClient sends requests to the /data API of one edge.
+// DataClient sends requests to the /data API, the key-value and file store of SlimFaas, through one edge
+// (proxy).
 type DataClient struct {
 	T       *testing.T
 	Cluster *cluster.Cluster
@@ -34,17 +35,18 @@ func (r DataResponse) ETag() uint64 {
 	return n
 }
 
-// OutcomeUnknown reports whether the write may or may not have been executed.
+// OutcomeUnknown reports whether the response leaves open if the write took effect: the request failed
+// without a response, or the server said that it does not know.
 func (r DataResponse) OutcomeUnknown() bool {
 	return r.Status == 0 || r.Header.Get("Outcome") == "unknown"
 }
 
 func (r DataResponse) String() string { return fmt.Sprintf("%d %.300s", r.Status, r.Body) }
 
-// Do sends a request such as "GET sets/a", whose path is relative to /data/. Each header is written as
-// "Name: value".
-func (d DataClient) Do(request, body string, headers ...string) DataResponse {
-	method, path, _ := strings.Cut(request, " ")
+// Do sends a request. methodAndPath has the form "GET sets/a", with a path relative to /data/. Each header is
+// written as "Name: value".
+func (d DataClient) Do(methodAndPath, body string, headers ...string) DataResponse {
+	method, path, _ := strings.Cut(methodAndPath, " ")
 	header := http.Header{}
 	for _, line := range headers {
 		name, value, _ := strings.Cut(line, ": ")
@@ -59,28 +61,30 @@ func (d DataClient) Do(request, body string, headers ...string) DataResponse {
 
 // Expect sends a request as Do does, and checks the response's status and body. An application/problem+json
 // body only has to contain wantBody.
-func (d DataClient) Expect(request, body string, wantStatus int, wantBody string, headers ...string) DataResponse {
+func (d DataClient) Expect(
+	methodAndPath, body string, wantStatus int, wantBody string, headers ...string,
+) DataResponse {
 	d.T.Helper()
-	got := d.Do(request, body, headers...)
+	got := d.Do(methodAndPath, body, headers...)
 	isProblem := got.Header.Get("Content-Type") == "application/problem+json"
 	if got.Status != wantStatus || wantBody != AnyBody && got.Body != wantBody &&
 		(!isProblem || !strings.Contains(got.Body, wantBody)) {
-		d.T.Errorf("%.100s: %v, want %d %.100s", request, got, wantStatus, wantBody)
+		d.T.Errorf("%.100s: %v, want %d %.100s", methodAndPath, got, wantStatus, wantBody)
 	}
 	return got
 }
 
-// AnyBody matches every response body when passed as the expected text.
+// AnyBody matches every response body when passed to Expect as wantBody.
 const AnyBody = "…"
 
 // List sends a list request. It returns the Link header and a summary of the items as id=expiry pairs, such
 // as "a=-1 b=null c=later". An expiry in the future is written as "later"; any other appears as in the JSON.
-func (d DataClient) List(request string) (summary, linkHeader string) {
+func (d DataClient) List(methodAndPath string) (summary, linkHeader string) {
 	d.T.Helper()
-	got := d.Expect(request, "", 200, AnyBody)
+	got := d.Expect(methodAndPath, "", 200, AnyBody)
 	var items []map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(got.Body), &items); err != nil || items == nil {
-		d.T.Fatalf("%s: %v: %v", request, got, err)
+		d.T.Fatalf("%s: %v: %v", methodAndPath, got, err)
 	}
 	for _, item := range items {
 		expiry := string(item["expireAtUtcTicks"])
@@ -93,11 +97,11 @@ func (d DataClient) List(request string) (summary, linkHeader string) {
 	return strings.TrimSpace(summary), got.Header.Get("Link")
 }
 
-// ExpectList sends a list request and compares its summary, in the format of List, with want.
-func (d DataClient) ExpectList(request, want string) {
+// ExpectList sends a list request and compares its summary, in the format of List, with wantSummary.
+func (d DataClient) ExpectList(methodAndPath, wantSummary string) {
 	d.T.Helper()
-	if got, _ := d.List(request); got != want {
-		d.T.Errorf("%s lists %q, want %q", request, got, want)
+	if got, _ := d.List(methodAndPath); got != wantSummary {
+		d.T.Errorf("%s lists %q, want %q", methodAndPath, got, wantSummary)
 	}
 }
 
@@ -112,11 +116,12 @@ func (d DataClient) WaitForExpiry(path string) {
 	})
 }
 
-// WriteWithRetry retries a write until the queue accepts it, for example after a start or an election.
-func (d DataClient) WriteWithRetry(request, body string, headers ...string) (got DataResponse) {
+// WriteWithRetry retries a write until it succeeds. The data is stored on the queue nodes, which reject
+// writes while they start or elect a Raft leader.
+func (d DataClient) WriteWithRetry(methodAndPath, body string, headers ...string) (got DataResponse) {
 	d.T.Helper()
-	d.Cluster.Eventually(30*time.Second, request+" is accepted", func() error {
-		got = d.Do(request, body, headers...)
+	d.Cluster.Eventually(30*time.Second, methodAndPath+" is accepted", func() error {
+		got = d.Do(methodAndPath, body, headers...)
 		if got.Status != 200 {
 			return fmt.Errorf("%v", got)
 		}

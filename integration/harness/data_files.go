@@ -16,10 +16,11 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// PutFile uploads b as a file whose id is b.Key. A contentLength of -1 selects chunked encoding.
-func (d DataClient) PutFile(b RandomBody, contentLength int64, query string) DataResponse {
-	url := d.Cluster.URL(d.Edge) + "/data/files?id=" + b.Key + query
-	request, err := http.NewRequestWithContext(d.T.Context(), http.MethodPost, url, b.Reader())
+// PutFile uploads a file to the /data/files API under the id file.Key. A contentLength of -1 selects chunked
+// encoding.
+func (d DataClient) PutFile(file RandomBody, contentLength int64, extraQuery string) DataResponse {
+	url := d.Cluster.URL(d.Edge) + "/data/files?id=" + file.Key + extraQuery
+	request, err := http.NewRequestWithContext(d.T.Context(), http.MethodPost, url, file.Reader())
 	if err != nil {
 		return DataResponse{Body: err.Error()}
 	}
@@ -34,10 +35,10 @@ func (d DataClient) PutFile(b RandomBody, contentLength int64, query string) Dat
 }
 
 // MustPutFile is like PutFile but fails the test unless the upload succeeds.
-func (d DataClient) MustPutFile(b RandomBody, contentLength int64, query string) {
+func (d DataClient) MustPutFile(file RandomBody, contentLength int64, extraQuery string) {
 	d.T.Helper()
-	if got := d.PutFile(b, contentLength, query); got.Status != http.StatusOK || got.Body != b.Key {
-		d.T.Errorf("storing %s: %v", b.Key, got)
+	if got := d.PutFile(file, contentLength, extraQuery); got.Status != http.StatusOK || got.Body != file.Key {
+		d.T.Errorf("storing %s: %v", file.Key, got)
 	}
 }
 
@@ -67,16 +68,17 @@ func (d DataClient) getFileDigest(id string, afterFirstByte func()) DataResponse
 	}
 }
 
-// ExpectFile checks that the file whose id is b.Key has b's content. It calls afterFirstByte, if not nil,
-// during the download.
-func (d DataClient) ExpectFile(b RandomBody, afterFirstByte func()) {
+// ExpectFile downloads the file with the id file.Key and checks its content. It calls afterFirstByte, if not
+// nil, during the download.
+func (d DataClient) ExpectFile(file RandomBody, afterFirstByte func()) {
 	d.T.Helper()
-	if got := d.getFileDigest(b.Key, afterFirstByte); got.Status != http.StatusOK || got.Body != b.Digest() {
-		d.T.Errorf("reading %s of %d bytes through edge %d: %v", b.Key, b.Size, d.Edge, got)
+	if got := d.getFileDigest(file.Key, afterFirstByte); got.Status != http.StatusOK || got.Body != file.Digest() {
+		d.T.Errorf("reading %s of %d bytes through edge %d: %v", file.Key, file.Size, d.Edge, got)
 	}
 }
 
-// WaitForUsedBytes waits until the data store's usage is within the given bounds on every queue node.
+// WaitForUsedBytes waits until the data store's usage is within the given bounds on every queue node. Each
+// node holds a full copy of the store.
 func (d DataClient) WaitForUsedBytes(timeout time.Duration, minBytes, maxBytes float64) {
 	d.T.Helper()
 	d.Cluster.Eventually(timeout, fmt.Sprintf("data takes %.0f to %.0f bytes", minBytes, maxBytes), func() error {
@@ -99,7 +101,7 @@ func (d DataClient) StartPartialUpload(id string, bytesToSend int) net.Conn {
 	}
 	d.T.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	// An edge that refuses the file may close the connection first.
+	// Write errors are ignored, because a server that rejects the file may close the connection first.
 	fmt.Fprintf(conn, "POST /data/files?id=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", id, 2<<20)
 	_, _ = conn.Write(make([]byte, bytesToSend))
 	return conn
@@ -122,16 +124,16 @@ func Gzipped(content string) string {
 }
 
 // ExpectEncoding downloads a text/plain file without decoding it, and checks its content and Content-Encoding.
-func (d DataClient) ExpectEncoding(id, content, encoding string) {
+func (d DataClient) ExpectEncoding(id, wantContent, wantEncoding string) {
 	d.T.Helper()
 	const acceptGzip = "Accept-Encoding: gzip" // otherwise Go's client decodes the body
 	for _, got := range []DataResponse{
-		d.Expect("GET files/"+id, "", 200, content, acceptGzip),
+		d.Expect("GET files/"+id, "", 200, wantContent, acceptGzip),
 		d.Expect("HEAD files/"+id, "", 200, "", acceptGzip),
-		d.Expect("GET files/"+id, "", 206, content[1:3], acceptGzip, "Range: bytes=1-2"),
+		d.Expect("GET files/"+id, "", 206, wantContent[1:3], acceptGzip, "Range: bytes=1-2"),
 	} {
-		if got.Header.Get("Content-Encoding") != encoding || got.Header.Get("Content-Type") != "text/plain" {
-			d.T.Errorf("%s: got %v, want text/plain with the encoding %q", id, got.Header, encoding)
+		if got.Header.Get("Content-Encoding") != wantEncoding || got.Header.Get("Content-Type") != "text/plain" {
+			d.T.Errorf("%s: got %v, want text/plain with the encoding %q", id, got.Header, wantEncoding)
 		}
 	}
 }

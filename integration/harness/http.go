@@ -26,9 +26,9 @@ func CheckStatus(gotStatus, wantStatus int, body []byte, err error) error {
 	return nil
 }
 
-// SendRawRequest sends request byte for byte and returns the response status, or 0 if the connection was closed
-// without a response.
-func SendRawRequest(t *testing.T, address, request string) int {
+// SendRawRequest sends rawRequest byte for byte and returns the response status, or 0 if the connection was
+// closed without a response.
+func SendRawRequest(t *testing.T, address, rawRequest string) int {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 	if err != nil {
@@ -37,8 +37,8 @@ func SendRawRequest(t *testing.T, address, request string) int {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(15 * time.Second))
-	_, _ = io.WriteString(conn, request)
-	method, _, _ := strings.Cut(request, " ")
+	_, _ = io.WriteString(conn, rawRequest)
+	method, _, _ := strings.Cut(rawRequest, " ")
 	res, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
 	if err != nil {
 		return 0
@@ -48,10 +48,10 @@ func SendRawRequest(t *testing.T, address, request string) int {
 	return res.StatusCode
 }
 
-// GetRoot sends GET for url with a slash appended, and returns the response's status, header and body.
-func GetRoot(t *testing.T, url string, header http.Header) (int, http.Header, string) {
+// GetRoot requests the path "/" under baseURL, and returns the response's status, header and body.
+func GetRoot(t *testing.T, baseURL string, header http.Header) (int, http.Header, string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, baseURL+"/", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +85,8 @@ type Problem struct {
 	Outcome string `json:"outcome"`
 }
 
-// ExpectProblem sends a request to the first edge and checks that the response has wantStatus and a Problem
-// body with a type, a detail and the same status. It returns that body.
+// ExpectProblem sends a request to the first edge (the SlimFaas proxy) and checks that the response has
+// wantStatus and a Problem body with a type, a detail and the same status. It returns that body.
 func ExpectProblem(
 	t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, wantStatus int,
 ) Problem {
@@ -111,40 +111,41 @@ func ExpectProblem(
 	return problem
 }
 
-// OpenConnections opens n connections to edge 0 and sends request on each. It skips the test if the limit on
-// open files is too low.
-func OpenConnections(t *testing.T, c *cluster.Cluster, n int, request string) []net.Conn {
+// OpenConnections opens count connections to the first edge and sends rawRequest on each. It skips the test
+// if the limit on open files is too low.
+func OpenConnections(t *testing.T, c *cluster.Cluster, count int, rawRequest string) []net.Conn {
 	t.Helper()
 	var openFileLimit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &openFileLimit); err != nil || openFileLimit.Cur < uint64(n)+1000 {
-		t.Skipf("this process may have %d files open, the test needs %d (ulimit -n)", openFileLimit.Cur, n+1000)
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &openFileLimit); err != nil ||
+		openFileLimit.Cur < uint64(count)+1000 {
+		t.Skipf("this process may have %d files open, the test needs %d (ulimit -n)", openFileLimit.Cur, count+1000)
 	}
-	conns := make([]net.Conn, 0, n)
+	conns := make([]net.Conn, 0, count)
 	t.Cleanup(func() {
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
 	})
-	for range n {
+	for range count {
 		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
 		conns = append(conns, conn)
-		if _, err := io.WriteString(conn, request); err != nil {
+		if _, err := io.WriteString(conn, rawRequest); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return conns
 }
 
-// DialRaw opens a TCP connection and sends request on it. The connection is closed when the test ends.
-func DialRaw(t *testing.T, address, request string) net.Conn {
+// DialRaw opens a TCP connection and sends rawRequest on it. The connection is closed when the test ends.
+func DialRaw(t *testing.T, address, rawRequest string) net.Conn {
 	t.Helper()
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 	Must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	_, err = conn.Write([]byte(request))
+	_, err = conn.Write([]byte(rawRequest))
 	Must(t, err)
 	return conn
 }

@@ -23,7 +23,7 @@ type RunStatus struct {
 	Output   *string
 }
 
-// JobClient starts job runs through edge 0 and follows their state.
+// JobClient starts job runs through the first edge (the SlimFaas proxy) and follows their state.
 type JobClient struct {
 	T       *testing.T
 	Cluster *cluster.Cluster
@@ -45,7 +45,7 @@ func (j JobClient) Do(method, path, body string, out any) int {
 	return status
 }
 
-// StartRun submits a run of job and returns its id.
+// StartRun submits a run of the named job and returns the run's id.
 func (j JobClient) StartRun(jobName, body string) (id string) {
 	j.T.Helper()
 	var accepted struct {
@@ -78,7 +78,7 @@ func (j JobClient) StartRunWithRetry(jobName, body string) (id string) {
 	return id
 }
 
-// WaitForJob waits until the edge knows the job.
+// WaitForJob waits until the job's definition has reached the edge, so that runs can be submitted.
 func (j JobClient) WaitForJob(jobName string) {
 	j.T.Helper()
 	j.Cluster.Eventually(10*time.Second, jobName+" is known", func() error {

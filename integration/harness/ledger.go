@@ -14,18 +14,22 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// Enqueue submits one async call through an edge and returns an entry for a history.Ledger, the list of what
-// clients sent and were told. key is a unique label that identifies the call in the function's records. query
-// is appended to the URL, so it must start with "&".
-func Enqueue(c *cluster.Cluster, edge int, function, key, query string) history.Attempt {
-	status, header, body, err := c.Send(edge, http.MethodPost, "/async-function/"+function+"/work?key="+key+query,
-		nil, []byte(key))
-	return AttemptFromResponse(key, status, header, body, err)
+// Enqueue submits one async call through an edge (the SlimFaas proxy) and returns an entry for a
+// history.Ledger, the list of the calls that clients sent and their outcomes. callLabel must be unique. It is
+// sent as the query parameter "key" and identifies the call in the function's request log. extraQuery is
+// appended to the URL, so it must start with "&".
+func Enqueue(c *cluster.Cluster, edgeIndex int, function, callLabel, extraQuery string) history.Attempt {
+	status, header, body, err := c.Send(edgeIndex, http.MethodPost,
+		"/async-function/"+function+"/work?key="+callLabel+extraQuery,
+		nil, []byte(callLabel))
+	return AttemptFromResponse(callLabel, status, header, body, err)
 }
 
-// AttemptFromResponse converts the response to an async call into a ledger entry.
-func AttemptFromResponse(key string, status int, header http.Header, body []byte, err error) history.Attempt {
-	attempt := history.Attempt{Key: key}
+// AttemptFromResponse converts the response to an async call into a ledger entry. The entry's outcome is
+// history.OK if the call was accepted, history.None if it certainly had no effect, and history.Unknown if it
+// may have been accepted.
+func AttemptFromResponse(callLabel string, status int, header http.Header, body []byte, err error) history.Attempt {
+	attempt := history.Attempt{Key: callLabel}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		attempt.Outcome = history.None // the edge is down, so the call had no effect
@@ -38,13 +42,13 @@ func AttemptFromResponse(key string, status int, header http.Header, body []byte
 		if json.Unmarshal(body, &problem) == nil && problem.Outcome != "" {
 			attempt.Outcome, attempt.ID = history.Outcome(problem.Outcome), header.Get("SlimFaas-Element-Id")
 		} else {
-			attempt.Outcome = history.None
+			attempt.Outcome = history.None // rejected, so the call had no effect
 		}
 	}
 	return attempt
 }
 
-// RequestKey returns the query parameter "key" of a recorded request.
+// RequestKey returns the label of a recorded call: its query parameter "key".
 func RequestKey(r Record) string {
 	_, query, _ := strings.Cut(r.URI, "?")
 	for _, part := range strings.Split(query, "&") {

@@ -75,7 +75,8 @@ func (p *CallerPool) StopAndCheck(t *testing.T, label string) {
 	t.Logf("%s: %d calls", label, p.callCount)
 }
 
-// CallFunctionAtRate is CallAtRate for short sync calls to a function.
+// CallFunctionAtRate sends synchronous calls of 5 ms to a function at a fixed rate, until stop is closed. It
+// returns the same results as CallAtRate.
 func CallFunctionAtRate(
 	ctx context.Context, c *cluster.Cluster, function string, callsPerSecond int, stop <-chan struct{},
 ) (sentCount, failedCount int, firstErr error) {

@@ -36,7 +36,7 @@ var clusterSemaphore = make(chan struct{}, maxParallelClusters())
 
 func maxParallelClusters() int {
 	n, err := strconv.Atoi(os.Getenv("CLUSTERS"))
-	if err != nil || os.Getenv("SLIMFAAS_FULL") != "" { // full-size tests check timing and must run alone
+	if err != nil || os.Getenv("SLIMFAAS_FULL") != "" { // `make chaos` sets it; its tests check timing and must run alone
 		return 1
 	}
 	return max(n, 1)

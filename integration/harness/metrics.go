@@ -41,7 +41,8 @@ func RequirePrometheusTool(t *testing.T, name string) string {
 	return path
 }
 
-// ReadStats sends GET path to the first edge and decodes the JSON response, retrying until both succeed.
+// ReadStats reads one of the JSON statistics endpoints from the first edge (the SlimFaas proxy) and decodes
+// it into T. It retries for up to 20 s until both steps succeed.
 func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
 	c.Eventually(20*time.Second, path, func() error {
 		status, body, err := c.Get(0, path)
@@ -53,7 +54,7 @@ func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
 	return resp
 }
 
-// SumEdgeMetric returns the sum of all series of a metric on edge 0.
+// SumEdgeMetric returns the sum of all series of a metric on the first edge.
 func SumEdgeMetric(c *cluster.Cluster, metricName string) (sum float64, err error) {
 	_, body, err := c.Get(0, "/metrics")
 	if err != nil {

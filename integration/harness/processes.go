@@ -19,8 +19,8 @@ import (
 // larger.
 func RaceEnabled() bool { return strings.Contains(cluster.Bin(), "race") }
 
-// RestartEdge sends SIGTERM to an edge and waits until the process that the supervisor starts in its place is
-// ready.
+// RestartEdge sends SIGTERM to an edge (a SlimFaas proxy) and waits until the process that the supervisor
+// starts in its place is ready.
 func RestartEdge(c *cluster.Cluster, edgeIndex int) {
 	oldPID := c.PID(fmt.Sprintf("edge-%d", edgeIndex))
 	c.Signal(fmt.Sprintf("edge-%d", edgeIndex), syscall.SIGTERM)
@@ -39,8 +39,8 @@ func WaitForEdgeRestart(c *cluster.Cluster, edgeIndex, oldPID int) {
 	})
 }
 
-// WaitForHealthyQueue waits until all queue nodes are running and follow one leader. It returns the cluster
-// status that the leader reports.
+// WaitForHealthyQueue waits until all queue nodes are running and follow one Raft leader. It returns the
+// cluster status that the leader reports.
 func WaitForHealthyQueue(c *cluster.Cluster, timeout time.Duration) *wire.ClusterResponse {
 	var clusterStatus *wire.ClusterResponse
 	c.Eventually(timeout, "all queue nodes run and follow one leader", func() (err error) {

@@ -24,7 +24,7 @@ import (
 type QueueAdmin struct {
 	t             *testing.T
 	c             *cluster.Cluster
-	MemberEntries []string // QUEUE_MEMBERS entries of all nodes ever started
+	MemberEntries []string // "name=host:ports" entries of QUEUE_MEMBERS, for all nodes ever started
 	AddedNodes    map[string]*addedNode
 }
 
@@ -78,8 +78,8 @@ func (a *QueueAdmin) MustRun(args ...string) string {
 	return out
 }
 
-// StartNewNode starts a node that waits until an operator adds it to the Raft cluster, and returns its
-// QUEUE_MEMBERS entry.
+// StartNewNode configures and starts a node that waits until an operator adds it to the Raft cluster. It
+// returns the node's QUEUE_MEMBERS entry.
 func (a *QueueAdmin) StartNewNode(name string) string {
 	a.t.Helper()
 	addrs := testkit.FreeAddresses(a.t, 5)
@@ -95,7 +95,8 @@ func (a *QueueAdmin) StartNewNode(name string) string {
 	return memberEntry
 }
 
-// LaunchNode starts the process of a node that StartNewNode has configured.
+// LaunchNode starts the process of a node that StartNewNode has already configured. Tests call it to restart
+// such a node with its existing data directory.
 func (a *QueueAdmin) LaunchNode(name string) {
 	a.t.Helper()
 	node := a.AddedNodes[name]

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// Function describes one function in a test's manifest. By default it runs the recorder
-// (integration/recorder), an HTTP server that logs every request to a file.
+// Function describes one function (a service behind SlimFaas) in a test's manifest. By default it runs the
+// recorder (integration/recorder), an HTTP server that logs every request to a file.
 type Function struct {
 	Name            string
 	Annotations     map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
@@ -23,7 +23,8 @@ type Function struct {
 	DebugURL        string // if set, no process is started and calls go to this URL
 }
 
-// Records reads what the recorders of a test have written. Each function has its own file in one directory.
+// Records reads the request logs that a test's recorders have written. Each function has its own file in one
+// directory.
 type Records struct{ dir string }
 
 // NewRecords returns Records backed by a temporary directory.
@@ -35,8 +36,8 @@ func NewRecords(t testing.TB) Records {
 // Path returns the name of a function's record file.
 func (r Records) Path(function string) string { return filepath.Join(r.dir, function+".jsonl") }
 
-// FunctionsYAML returns the manifest's functions section, for cluster.Options.Functions. The functions record
-// to r.
+// FunctionsYAML returns the manifest's functions section, for cluster.Options.Functions. Each function is
+// configured to write its request log to r's directory.
 func (r Records) FunctionsYAML(functions ...Function) string {
 	var b strings.Builder
 	for _, f := range functions {
@@ -120,7 +121,7 @@ func (r Records) Requests(t testing.TB, function string) []Record {
 func (r Records) InterruptedRequests(t testing.TB, function string) []Record {
 	t.Helper()
 	unfinishedByPIDAndSeq := map[[2]int]Record{}
-	var out []Record
+	var interrupted []Record
 	for _, record := range r.All(t, function) {
 		switch record.Phase {
 		case "start":
@@ -128,12 +129,12 @@ func (r Records) InterruptedRequests(t testing.TB, function string) []Record {
 		case "end":
 			delete(unfinishedByPIDAndSeq, [2]int{record.PID, record.Seq})
 			if record.Aborted {
-				out = append(out, record)
+				interrupted = append(interrupted, record)
 			}
 		}
 	}
 	for _, record := range unfinishedByPIDAndSeq {
-		out = append(out, record)
+		interrupted = append(interrupted, record)
 	}
-	return out
+	return interrupted
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// ScalingExplanation is the response of /explain for a function that scales with its load.
+// ScalingExplanation is the response of /explain, which says why a function has its current number of
+// replicas, for a function that scales with its load.
 type ScalingExplanation struct {
 	Replicas struct{ Wanted, Ready, Draining int }
 	Reason   string
 	Awaited  []string // dependencies that must be ready before the function starts
 	Scaling  *struct {
-		// Wanted is the replica count that the load calls for, and Replicas the count after Limits are
-		// applied.
+		// Wanted is the replica count that the load alone calls for. Replicas is the resulting count after
+		// the rules in Limits have been applied.
 		Wanted, Replicas int
 		Suggested        bool // the count is only reported, not applied
 		// Signals are the load measurements. Unknown says why a signal has no value.
@@ -33,8 +34,8 @@ type ScalingExplanation struct {
 
 // ExplainScaling fetches /explain for a function. It returns an error if the response has no scaling signals
 // yet.
-func ExplainScaling(c *cluster.Cluster, edge int, function string) (explanation ScalingExplanation, err error) {
-	status, body, err := c.Get(edge, "/explain/"+function)
+func ExplainScaling(c *cluster.Cluster, edgeIndex int, function string) (explanation ScalingExplanation, err error) {
+	status, body, err := c.Get(edgeIndex, "/explain/"+function)
 	if err := CheckStatus(status, 200, body, err); err != nil {
 		return explanation, err
 	}
@@ -47,7 +48,7 @@ func ExplainScaling(c *cluster.Cluster, edge int, function string) (explanation 
 
 var errNoScalingSignals = fmt.Errorf("no load is known")
 
-// WaitForReadyReplicas waits until the function's status shows exactly n ready replicas.
+// WaitForReadyReplicas waits until the function's status shows exactly wantCount ready replicas.
 func WaitForReadyReplicas(c *cluster.Cluster, function string, wantCount int) {
 	c.Eventually(30*time.Second, fmt.Sprintf("%d ready replicas of %s", wantCount, function), func() error {
 		status, body, err := c.Get(0, "/status-function/"+function)
@@ -65,7 +66,8 @@ func WaitForReadyReplicas(c *cluster.Cluster, function string, wantCount int) {
 	})
 }
 
-// WaitForReplicas waits until the number of the function's running processes satisfies isWantedCount.
+// WaitForReplicas waits until the number of the function's running processes, whether ready or not, satisfies
+// isWantedCount.
 func WaitForReplicas(c *cluster.Cluster, function string, isWantedCount func(n int) bool) {
 	c.Eventually(2*time.Minute, "the replicas of "+function, func() error {
 		if n := c.Replicas(function); !isWantedCount(n) {
@@ -79,7 +81,8 @@ func WaitForReplicas(c *cluster.Cluster, function string, isWantedCount func(n i
 // Exactly returns a predicate that accepts only n.
 func Exactly(n int) func(int) bool { return func(got int) bool { return got == n } }
 
-// AsleepCondition returns a check for Cluster.Eventually that succeeds when the function has no running replica.
+// AsleepCondition returns a check for Cluster.Eventually that succeeds when the function has scaled to zero,
+// that is, has no running replica.
 func AsleepCondition(c *cluster.Cluster, function string) func() error {
 	return func() error {
 		if n := c.Replicas(function); n > 0 {

@@ -42,8 +42,8 @@ func (l RunLog) Read(t *testing.T) (startsByRun map[string]int, maxConcurrent in
 	startsByRun = map[string]int{}
 	runningCount := 0
 	for line := range strings.Lines(string(text)) {
-		if sign, run, _ := strings.Cut(strings.TrimSpace(line), " "); sign == "+" {
-			startsByRun[run]++
+		if startOrEndMark, runName, _ := strings.Cut(strings.TrimSpace(line), " "); startOrEndMark == "+" {
+			startsByRun[runName]++
 			runningCount++
 			maxConcurrent = max(maxConcurrent, runningCount)
 		} else {
@@ -68,6 +68,7 @@ func CheckAllRunsFinished(t *testing.T, c *cluster.Cluster, jobName string, want
 		if entry.GetJob().GetName() != jobName {
 			continue
 		}
+		// The protocol calls the runs that have started and not yet finished "begun".
 		activeRuns := entry.GetBegun()
 		finishedCount := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
 		if entry.GetAccepted() != uint64(wantRuns) || finishedCount != entry.GetAccepted() || entry.GetQueued() != 0 ||

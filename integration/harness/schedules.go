@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// ScheduleDueNow returns a cron expression for the current minute, and an earlier time for the schedule's
-// Since field, from which missed occurrences are caught up. A schedule with both is due immediately, and then
-// not for a year.
+// ScheduleDueNow returns the values for a job schedule that fires at once, and then not for a year: a cron
+// expression for the current minute, and a time one minute earlier for the schedule's Since field. SlimFaas
+// catches up on the occurrences after Since, so it runs the one whose minute has already begun.
 func ScheduleDueNow() (cronExpression, activeSince string) {
 	minute := time.Now().UTC().Truncate(time.Minute)
 	return CronForMinute(minute), minute.Add(-time.Minute).Format(time.RFC3339)
@@ -24,14 +24,14 @@ func CronForMinute(minute time.Time) string {
 // CheckScheduleIdempotencyKey checks that repeating a request with one idempotency key creates only one
 // schedule, and that a different body under the same key replaces that schedule. It calls afterFirstCreate
 // before the first repetition, so that the test can inject a fault.
-func (j JobClient) CheckScheduleIdempotencyKey(job, scheduleJSON string, afterFirstCreate func()) {
+func (j JobClient) CheckScheduleIdempotencyKey(jobName, scheduleJSON string, afterFirstCreate func()) {
 	j.T.Helper()
 	headerWithKey := JSONHeader.Clone()
 	headerWithKey.Set("Idempotency-Key", "nightly")
 	createSchedule := func(body string) (responseText string) {
 		j.T.Helper()
 		j.Cluster.Eventually(30*time.Second, "a schedule is created", func() error {
-			status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job-schedules/"+job, headerWithKey, []byte(body))
+			status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job-schedules/"+jobName, headerWithKey, []byte(body))
 			responseText = string(respBody)
 			return CheckStatus(status, http.StatusCreated, respBody, err)
 		})
@@ -44,7 +44,7 @@ func (j JobClient) CheckScheduleIdempotencyKey(job, scheduleJSON string, afterFi
 	},
 	) {
 		j.T.Helper()
-		j.Do(http.MethodGet, "/job-schedules/"+job, "", &schedules)
+		j.Do(http.MethodGet, "/job-schedules/"+jobName, "", &schedules)
 		return schedules[min(preexistingCount, len(schedules)):]
 	}
 	preexistingCount = len(listNewSchedules())

@@ -17,8 +17,9 @@ import (
 // WorkerTimeout bounds the waits in worker tests that do not check timing.
 const WorkerTimeout = time.Minute
 
-// WorkerCluster wraps a cluster with helpers for tests of workers, which are functions that connect to an
-// edge over a WebSocket.
+// WorkerCluster wraps a cluster with helpers for tests of workers. A worker is a function that opens a
+// WebSocket to an edge (the SlimFaas proxy) and receives its calls over it. Package dialin implements the
+// test worker.
 type WorkerCluster struct {
 	T       *testing.T
 	Cluster *cluster.Cluster
@@ -28,15 +29,15 @@ type WorkerCluster struct {
 func (w WorkerCluster) With(t *testing.T) WorkerCluster { return WorkerCluster{t, w.Cluster.With(t)} }
 
 // WorkerURL returns the WebSocket URL at which workers connect to an edge.
-func (w WorkerCluster) WorkerURL(edge int) string {
-	return fmt.Sprintf("ws://127.0.0.1:%d/ws", w.Cluster.Ports()[fmt.Sprintf("edge-%d", edge)]["websocket"])
+func (w WorkerCluster) WorkerURL(edgeIndex int) string {
+	return fmt.Sprintf("ws://127.0.0.1:%d/ws", w.Cluster.Ports()[fmt.Sprintf("edge-%d", edgeIndex)]["websocket"])
 }
 
 // RoundRobinURLs returns a function for dialin.Config.URL that cycles through the given edges.
-func (w WorkerCluster) RoundRobinURLs(edges ...int) func() string {
-	urls, lastIndex := make([]string, len(edges)), -1
-	for i, edge := range edges {
-		urls[i] = w.WorkerURL(edge)
+func (w WorkerCluster) RoundRobinURLs(edgeIndexes ...int) func() string {
+	urls, lastIndex := make([]string, len(edgeIndexes)), -1
+	for i, edgeIndex := range edgeIndexes {
+		urls[i] = w.WorkerURL(edgeIndex)
 	}
 	return func() string {
 		lastIndex++
@@ -44,8 +45,9 @@ func (w WorkerCluster) RoundRobinURLs(edges ...int) func() string {
 	}
 }
 
-// DialWorker starts a worker without waiting for its registration. When the test ends, it stops the worker
-// and reports any protocol violations that the worker saw.
+// DialWorker starts a worker, which dials an edge in the background. Unlike StartWorker, it does not wait for
+// the registration. When the test ends, it stops the worker and reports the protocol violations by the edge
+// that the worker recorded in History.Faults.
 func (w WorkerCluster) DialWorker(config dialin.Config) *dialin.Worker {
 	config.Pause = cmp.Or(config.Pause, 100*time.Millisecond) // the delay before reconnecting
 	worker := dialin.Start(config)
@@ -58,7 +60,8 @@ func (w WorkerCluster) DialWorker(config dialin.Config) *dialin.Worker {
 	return worker
 }
 
-// WaitForWorker waits until the worker's history satisfies cond, and returns that history.
+// WaitForWorker waits until the worker's history, which summarizes its connections and registrations so far,
+// satisfies cond. It returns that history.
 func (w WorkerCluster) WaitForWorker(
 	worker *dialin.Worker, description string, cond func(dialin.History) bool,
 ) dialin.History {
@@ -106,39 +109,41 @@ func (w WorkerCluster) ExpectRejection(config dialin.Config, wantError string) {
 // edge.
 func (w WorkerCluster) WaitForReadyWorkers(function string, isWantedCount func(int) bool) {
 	w.T.Helper()
-	for edge := range w.Cluster.Names("edge-") {
+	for edgeIndex := range w.Cluster.Names("edge-") {
 		w.Cluster.Eventually(WorkerTimeout, "the workers of "+function+" are listed", func() error {
 			var s struct {
 				NumberReady int
 				PodType     string
 			}
-			_, body, err := w.Cluster.Get(edge, "/status-function/"+function)
+			_, body, err := w.Cluster.Get(edgeIndex, "/status-function/"+function)
 			if err != nil || json.Unmarshal(body, &s) != nil || s.PodType != "WebSocket" || !isWantedCount(s.NumberReady) {
-				return fmt.Errorf("edge %d: %s %w", edge, body, err)
+				return fmt.Errorf("edge %d: %s %w", edgeIndex, body, err)
 			}
 			return nil
 		})
 	}
 }
 
-// HasReconnected reports whether a worker is connected after its second registration.
+// HasReconnected reports whether a worker is connected and its count of registrations (h.Registered) is two.
 func HasReconnected(h dialin.History) bool { return h.Connected && h.Registered == 2 }
 
 // ExpectStatus sends a request to an edge and fails the test unless the response has the given status. It
 // returns the response's header and body.
-func (w WorkerCluster) ExpectStatus(edge int, method, path string, body []byte, wantStatus int) (http.Header, string) {
+func (w WorkerCluster) ExpectStatus(
+	edgeIndex int, method, path string, body []byte, wantStatus int,
+) (http.Header, string) {
 	w.T.Helper()
-	gotStatus, header, respBody, err := w.Cluster.Send(edge, method, path, nil, body)
+	gotStatus, header, respBody, err := w.Cluster.Send(edgeIndex, method, path, nil, body)
 	if err != nil || gotStatus != wantStatus {
-		w.T.Fatalf("%s %s at edge %d: %d %.400s %v, want %d", method, path, edge, gotStatus, respBody, err, wantStatus)
+		w.T.Fatalf("%s %s at edge %d: %d %.400s %v, want %d", method, path, edgeIndex, gotStatus, respBody, err, wantStatus)
 	}
 	return header, string(respBody)
 }
 
-// Enqueue submits an async call and returns its id. path starts with the function's name.
-func (w WorkerCluster) Enqueue(edge int, path string, body []byte) (id string) {
+// Enqueue submits an async call and returns its id. functionAndPath has the form "name/path".
+func (w WorkerCluster) Enqueue(edgeIndex int, functionAndPath string, body []byte) (id string) {
 	w.T.Helper()
-	header, _ := w.ExpectStatus(edge, http.MethodPost, "/async-function/"+path, body, http.StatusAccepted)
+	header, _ := w.ExpectStatus(edgeIndex, http.MethodPost, "/async-function/"+functionAndPath, body, http.StatusAccepted)
 	return header.Get("SlimFaas-Element-Id")
 }
 
@@ -155,19 +160,20 @@ func (w WorkerCluster) WaitForCallState(id, wantState string) (s CallStatus) {
 	return s
 }
 
-// WorkerConfig returns the JSON configuration for a worker's registration. configuration has the format of
-// the SlimFaas/Configuration annotation, and each of extraFields is a `"name":value` pair.
-func WorkerConfig(configuration string, extraFields ...string) string {
-	return "{" + strings.Join(append(extraFields, fmt.Sprintf(`"configuration":%q`, configuration)), ",") + "}"
+// WorkerConfig returns a JSON object for the field dialin.Config.Configuration, which a worker sends when it
+// registers. The object is {extraFields…, "configuration": annotationValue}. annotationValue has the format
+// of the SlimFaas/Configuration annotation, and each of extraFields is a `"name":value` pair.
+func WorkerConfig(annotationValue string, extraFields ...string) string {
+	return "{" + strings.Join(append(extraFields, fmt.Sprintf(`"configuration":%q`, annotationValue)), ",") + "}"
 }
 
 // EchoHandler responds to a sync call with the request body.
 func EchoHandler(exchange *dialin.Exchange) { _, _ = io.Copy(exchange, exchange) }
 
 // Post sends a POST request to an edge and returns the response with its body unread.
-func (w WorkerCluster) Post(edge int, path string, body io.Reader) *http.Response {
+func (w WorkerCluster) Post(edgeIndex int, path string, body io.Reader) *http.Response {
 	w.T.Helper()
-	request, err := http.NewRequestWithContext(w.T.Context(), http.MethodPost, w.Cluster.URL(edge)+path, body)
+	request, err := http.NewRequestWithContext(w.T.Context(), http.MethodPost, w.Cluster.URL(edgeIndex)+path, body)
 	Must(w.T, err)
 	resp, err := cluster.Client.Do(request)
 	Must(w.T, err)

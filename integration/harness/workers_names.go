@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/dialin"
 )
 
-// DepartedNames returns the departed function names, sorted. Workers register under a function name, and that
-// name is "departed" when the queue still stores it although all its workers have disconnected.
+// DepartedNames returns, sorted, the function names that no longer have a worker. A worker is a process that
+// connects over a WebSocket and registers under a function name. The queue service keeps that name after its
+// last worker has disconnected, and calls it "departed".
 func (w WorkerCluster) DepartedNames() (names []string, err error) {
 	status, body, err := w.Cluster.Get(0, "/workers")
 	var entries []struct {

@@ -11,8 +11,8 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// PartnerAPIKey is the secret of the API key named "partner", with which external workers authenticate in
-// tests.
+// PartnerAPIKey is the secret of the API key named "partner". In tests, external workers authenticate with
+// it. A worker is a function that connects to an edge (the SlimFaas proxy) over a WebSocket.
 const PartnerAPIKey = "partner-0123456789abcdef"
 
 // ExternalIP is a loopback address that counts as external when EDGE_INTERNAL_CIDRS is 127.0.0.1.
@@ -56,8 +56,8 @@ func RegisterMessage(name string) string {
 	return fmt.Sprintf(`{"type":0,"correlationId":"c1","payload":{"functionName":%q,"more":{"a":1}}}`, name)
 }
 
-// RegisterRaw registers a worker (a function that connects to the edge) without a client library, and returns
-// its WebSocket connection, so that the test can send arbitrary messages.
+// RegisterRaw registers a worker without a client library, and returns its WebSocket connection, so that the
+// test can send arbitrary messages.
 func (w WorkerCluster) RegisterRaw(name string) (ws *websocket.Conn) {
 	w.T.Helper()
 	w.Cluster.Eventually(WorkerTimeout, name+" is registered", func() error {

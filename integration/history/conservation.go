@@ -20,8 +20,8 @@ type Counts struct {
 	Accepted, Redriven, Succeeded, Dead, Cancelled, Queued, Running, Waiting float64
 }
 
-// IsConserved reports whether the counters balance: every call that was accepted or redriven has either
-// finished or is still in the queue.
+// IsConserved reports whether all calls are accounted for: every call that was accepted or redriven has
+// either finished or is still in the queue.
 func (c Counts) IsConserved() bool {
 	return c.Accepted+c.Redriven == c.Succeeded+c.Dead+c.Cancelled+c.Queued+c.Running+c.Waiting
 }
@@ -29,8 +29,8 @@ func (c Counts) IsConserved() bool {
 // Unfinished returns the number of calls that are queued, running or waiting.
 func (c Counts) Unfinished() float64 { return c.Queued + c.Running + c.Waiting }
 
-// Counters is a snapshot of one queue node's metrics: the Counts of every function, and the Raft index and
-// state hash at which they were read.
+// Counters is a snapshot of a whole queue node, whereas Counts covers one function. It holds the Counts of
+// every function, and the Raft index and state hash at which they were read.
 type Counters struct {
 	Node      string
 	Applied   float64 // Raft index at which the snapshot was taken
@@ -77,7 +77,7 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 		}
 		function, _, _ = strings.Cut(function, `"`)
 		counts := c.Functions[function]
-		if field := counts.fieldFor(name); field != nil {
+		if field := counts.fieldForMetric(name); field != nil {
 			*field = value
 			c.Functions[function] = counts
 		}
@@ -93,7 +93,7 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 	return c, nil
 }
 
-func (c *Counts) fieldFor(metric string) *float64 {
+func (c *Counts) fieldForMetric(metric string) *float64 {
 	switch metric {
 	case "slimfaas_async_accepted_total":
 		return &c.Accepted
@@ -122,27 +122,28 @@ var ErrIndexMismatch = errors.New("the nodes are at different indexes")
 // CheckAgreement checks that all nodes are at the same applied index, that the counters of every function
 // balance, and that all nodes report the same counters and state hash.
 func CheckAgreement(nodes []Counters) error {
-	for _, n := range nodes {
-		if n.Applied != nodes[0].Applied {
-			return fmt.Errorf("%s at %.0f, %s at %.0f: %w", nodes[0].Node, nodes[0].Applied, n.Node, n.Applied, ErrIndexMismatch)
+	for _, node := range nodes {
+		if node.Applied != nodes[0].Applied {
+			return fmt.Errorf("%s at %.0f, %s at %.0f: %w", nodes[0].Node, nodes[0].Applied, node.Node, node.Applied,
+				ErrIndexMismatch)
 		}
 	}
 	var errs []error
-	for _, n := range nodes {
-		for _, function := range slices.Sorted(maps.Keys(n.Functions)) {
-			if !n.Functions[function].IsConserved() {
+	for _, node := range nodes {
+		for _, function := range slices.Sorted(maps.Keys(node.Functions)) {
+			if !node.Functions[function].IsConserved() {
 				errs = append(errs,
 					fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v",
-						function, n.Node, n.Applied, n.Functions[function]))
+						function, node.Node, node.Applied, node.Functions[function]))
 			}
 		}
-		if !maps.Equal(n.Functions, nodes[0].Functions) {
+		if !maps.Equal(node.Functions, nodes[0].Functions) {
 			errs = append(errs, fmt.Errorf("at index %.0f %s reports %+v and %s reports %+v",
-				n.Applied, nodes[0].Node, nodes[0].Functions, n.Node, n.Functions))
+				node.Applied, nodes[0].Node, nodes[0].Functions, node.Node, node.Functions))
 		}
-		if n.Hash != nodes[0].Hash {
+		if node.Hash != nodes[0].Hash {
 			errs = append(errs, fmt.Errorf("at index %.0f the state of %s has hash %s, that of %s %s",
-				n.Applied, nodes[0].Node, nodes[0].Hash, n.Node, n.Hash))
+				node.Applied, nodes[0].Node, nodes[0].Hash, node.Node, node.Hash))
 		}
 	}
 	return errors.Join(errs...)

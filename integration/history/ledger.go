@@ -26,7 +26,8 @@ const (
 	Unknown Outcome = "unknown" // the request may or may not be delivered
 )
 
-// Attempt is one entry of a Ledger: a request, identified by a unique key, and its outcome.
+// Attempt is one entry of a Ledger: a request that a client tried to submit, and the outcome that the client
+// was given. Key is a unique label, chosen by the test, by which deliveries are matched to the request.
 type Attempt struct {
 	Key     string
 	ID      string // SlimFaas-Element-Id of the response, if any; used in error messages

@@ -35,8 +35,9 @@ const (
 	Indeterminate
 )
 
-// Op is one operation by a client on the async call that Key identifies. The fields Call and Return are the
-// times of the operation's invocation and return, as given by Recorder.Now.
+// Op is one operation by a client on the async call that Key identifies. As in the linearizability checker
+// porcupine, the fields Call and Return are the times of the operation's invocation and return. They come
+// from Recorder.Now.
 type Op struct {
 	Client       int
 	Key          string
@@ -58,7 +59,7 @@ type Recorder struct {
 	startedAt time.Time
 
 	mu       sync.Mutex
-	opsByKey map[string][]Op // guarded by mu; by key
+	opsByKey map[string][]Op // guarded by mu
 	numOps   int             // guarded by mu
 }
 
@@ -114,13 +115,13 @@ func checkLinearizable(ops []Op) porcupine.CheckResult {
 	}
 	operations := make([]porcupine.Operation, 0, len(ops))
 	for _, o := range ops {
-		e := porcupine.Operation{
+		operation := porcupine.Operation{
 			ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return),
 		}
 		if o.Seen == Indeterminate {
-			e.Return = int64(lastReturn) + 1 // the operation may take effect after all others have returned
+			operation.Return = int64(lastReturn) + 1 // the operation may take effect after all others have returned
 		}
-		operations = append(operations, e)
+		operations = append(operations, operation)
 	}
 	return porcupine.CheckOperationsTimeout(callModel, operations, perKeyTimeout)
 }

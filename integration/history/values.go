@@ -32,8 +32,8 @@ type Access struct {
 	ETag   uint64
 }
 
-// Values records requests to numeric values in the /data API. It is safe for concurrent use. Create one with
-// NewValues.
+// Values is a history of requests to numeric values in the /data API, which can be checked for
+// linearizability. It is safe for concurrent use. Create one with NewValues.
 type Values struct {
 	startedAt time.Time
 
@@ -77,23 +77,23 @@ func (v *Values) Linearizable() error {
 type valueState struct {
 	value       string // empty if the value does not exist
 	etag        uint64 // ETag of the last acknowledged write
-	etagUnknown bool   // a write with an unknown outcome followed, and its ETag has not been observed
+	etagUnknown bool   // a later write had an unknown outcome, so the ETag may be higher
 }
 
 // observeETag reports whether a response may carry etag in this state, and returns the state after that
 // observation.
-func (v valueState) observeETag(etag uint64) (valueState, bool) {
-	if v.value == "" {
-		return v, etag == 0
+func (s valueState) observeETag(etag uint64) (valueState, bool) {
+	if s.value == "" {
+		return s, etag == 0
 	}
-	return valueState{value: v.value, etag: etag}, etag == v.etag && !v.etagUnknown || etag > v.etag && v.etagUnknown
+	return valueState{value: s.value, etag: etag}, etag == s.etag && !s.etagUnknown || etag > s.etag && s.etagUnknown
 }
 
 // valueAfter returns the value that results from a write.
-func (v valueState) valueAfter(access Access) string {
+func (s valueState) valueAfter(access Access) string {
 	switch access.Verb {
 	case Count:
-		n, _ := strconv.Atoi(v.value)
+		n, _ := strconv.Atoi(s.value)
 		return strconv.Itoa(n + 1)
 	case Delete:
 		return ""

@@ -50,24 +50,26 @@ type Machine struct {
 	Flags []string
 }
 
-// RunSmokeTest runs the basic workflow: up, a sync call, an async call, sleep, wake and Ctrl-C. It then
-// checks that no processes or files are left behind. dir holds a web application whose response to GET /
-// contains wantBody. command, if given, follows `--` on the command line.
-func RunSmokeTest(t testing.TB, m Machine, dir, wantBody string, command ...string) {
+// RunSmokeTest runs the basic workflow: `slimfaas up`, a sync call, an async call, scaling to zero, a call
+// that wakes the application, and Ctrl-C. It then checks that no processes or files are left behind. dir
+// holds a web application whose response to GET / contains wantBody. command, if given, follows `--` on the
+// command line.
+func RunSmokeTest(t testing.TB, machine Machine, dir, wantBody string, command ...string) {
 	t.Helper()
-	filesBefore := listFiles(t, filepath.Join(m.Root, dir))
-	u := m.Up(t, dir, command...)
-	u.Get("/", wantBody)
-	u.CallAsync("/")
-	u.Sleep()
-	u.Get("/", wantBody)
-	u.CtrlC()
-	if filesAfter := listFiles(t, filepath.Join(m.Root, dir)); !slices.Equal(filesBefore, filesAfter) {
+	filesBefore := listFiles(t, filepath.Join(machine.Root, dir))
+	up := machine.Up(t, dir, command...)
+	up.Get("/", wantBody)
+	up.CallAsync("/")
+	up.Sleep()
+	up.Get("/", wantBody)
+	up.CtrlC()
+	if filesAfter := listFiles(t, filepath.Join(machine.Root, dir)); !slices.Equal(filesBefore, filesAfter) {
 		t.Errorf("the directory held %q before, and holds %q now", filesBefore, filesAfter)
 	}
 }
 
-// Up is a running `slimfaas up` process.
+// Up is a running `slimfaas up` process, which serves the applications in a directory. SlimFaas calls each
+// application a function.
 type Up struct {
 	Name string // name of the first function
 	URL  string // URL of the first function
@@ -265,8 +267,8 @@ func (u *Up) WaitUntilAsleep(timeout time.Duration) {
 	}
 }
 
-// waitUntil polls holds and reports whether it became true within the timeout. It ignores the test's context,
-// so that cleanup functions can use it.
+// waitUntil polls condition and reports whether it became true within the timeout. It ignores the test's
+// context, so that cleanup functions can use it.
 func waitUntil(timeout time.Duration, condition func() bool) bool {
 	err := testkit.Poll(context.Background(), timeout, pollInterval, func() error {
 		if !condition() {

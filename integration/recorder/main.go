@@ -74,10 +74,10 @@ type recorder struct {
 	mu                   sync.Mutex
 	file                 *os.File        // guarded by mu
 	lastSeq              int             // guarded by mu
-	seenKeys             map[string]bool // guarded by mu; keys of requests with first=
+	seenKeys             map[string]bool // guarded by mu; the key= values of requests that had first=
 	replicaIndex         string
 	routesReadyAt        time.Time     // when paths other than /health start to work
-	concurrencySemaphore chan struct{} // semaphore for TAKES; nil means no limit
+	concurrencySemaphore chan struct{} // enforces the concurrency limit $TAKES; nil means no limit
 }
 
 func (r *recorder) appendLine(line Line) {
@@ -156,11 +156,11 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		os.Exit(3) // simulate a request that crashes the function: no response and no "end" line
 	}
 	status := http.StatusOK
-	if s, err := strconv.Atoi(query.Get("status")); err == nil {
-		status = s
+	if requestedStatus, err := strconv.Atoi(query.Get("status")); err == nil {
+		status = requestedStatus
 	}
-	if s, err := strconv.Atoi(query.Get("first")); err == nil && r.isFirstRequest(query.Get("key")) {
-		status = s
+	if firstRequestStatus, err := strconv.Atoi(query.Get("first")); err == nil && r.isFirstRequest(query.Get("key")) {
+		status = firstRequestStatus
 		if retryAfter := query.Get("after"); retryAfter != "" {
 			w.Header().Set("Retry-After", retryAfter)
 		}
@@ -246,9 +246,9 @@ func (r *recorder) readBody(req *http.Request) ([]byte, error) {
 	}
 }
 
-// holdMemory allocates memory outside the Go heap, so that neither the garbage collector nor the race
+// allocateResidentMemory allocates memory outside the Go heap, so that neither the garbage collector nor the race
 // detector adds overhead to it.
-func holdMemory(megabytes string) {
+func allocateResidentMemory(megabytes string) {
 	if n, _ := strconv.Atoi(megabytes); n > 0 {
 		const flags = syscall.MAP_ANON | syscall.MAP_PRIVATE
 		memory, err := syscall.Mmap(-1, 0, n*1e6, syscall.PROT_READ|syscall.PROT_WRITE, flags)
@@ -262,7 +262,7 @@ func holdMemory(megabytes string) {
 }
 
 func main() {
-	holdMemory(os.Getenv("HOLD_MB"))
+	allocateResidentMemory(os.Getenv("HOLD_MB"))
 	file, err := os.OpenFile(os.Getenv("RECORD"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		log.Fatal(err)

@@ -13,12 +13,12 @@ import (
 // an array, and "{}" for the values of a map.
 type Schemas map[string]map[string]string
 
-// ParseSchemas builds Schemas from those entries of the public API list that have the form "json SOURCE PATH
-// | TYPE".
-func ParseSchemas(facts Facts) Schemas {
+// ParseSchemas builds Schemas from the list of the public API, in which each entry (a "fact") describes one
+// route, flag, JSON field or the like. It uses the entries of the form "json SOURCE PATH | TYPE".
+func ParseSchemas(apiEntries Facts) Schemas {
 	schemas := Schemas{}
-	for fact := range facts {
-		name, fieldType, _ := strings.Cut(fact, " | ")
+	for entry := range apiEntries {
+		name, fieldType, _ := strings.Cut(entry, " | ")
 		sourceAndPath, ok := strings.CutPrefix(name, "json ")
 		if !ok {
 			continue
@@ -40,29 +40,29 @@ func (s Schemas) Check(source, path string, value any) (problems []string) {
 	if !ok {
 		return []string{source + " answers JSON that no program lists"}
 	}
-	c := checker{source: source, typesByPath: fields}
+	c := schemaChecker{source: source, typesByPath: fields}
 	c.checkValue(path, value)
 	slices.Sort(c.problems)
 	return slices.Compact(c.problems)
 }
 
-// checker validates a JSON value against one schema and collects the problems.
-type checker struct {
+// schemaChecker validates a JSON value against one schema and collects the problems.
+type schemaChecker struct {
 	source      string
 	typesByPath map[string]string
 	problems    []string
 }
 
-func (c *checker) addProblem(path, format string, values ...any) {
+func (c *schemaChecker) addProblem(path, format string, values ...any) {
 	c.problems = append(c.problems, fmt.Sprintf("%s answers %s, which %s", c.source, path, fmt.Sprintf(format, values...)))
 }
 
 // checkValue checks the value at path and everything that it contains.
-func (c *checker) checkValue(path string, value any) {
+func (c *schemaChecker) checkValue(path string, value any) {
 	declaredType, isDeclared := c.typesByPath[path]
-	actualType := typeOf(value)
-	// A declared type may be followed by two markers: surface.Null if the field is nullable, and
-	// surface.Sometimes if it is optional.
+	actualType := jsonTypeName(value)
+	// A declared type may be followed by two markers: NullableSuffix if the field may be null, and
+	// OptionalSuffix if it may be omitted.
 	wantType, _, _ := strings.Cut(declaredType, surface.OptionalSuffix)
 	wantType, nullable := strings.CutSuffix(wantType, surface.NullableSuffix)
 	switch {
@@ -91,7 +91,7 @@ func (c *checker) checkValue(path string, value any) {
 }
 
 // hasFieldsUnder reports whether the schema has fields nested under path.
-func (c *checker) hasFieldsUnder(path string) bool {
+func (c *schemaChecker) hasFieldsUnder(path string) bool {
 	for field := range c.typesByPath {
 		if path == "" || strings.HasPrefix(field, path+".") || strings.HasPrefix(field, path+"[]") {
 			return true
@@ -100,7 +100,7 @@ func (c *checker) hasFieldsUnder(path string) bool {
 	return false
 }
 
-func (c *checker) checkObject(path string, object map[string]any) {
+func (c *schemaChecker) checkObject(path string, object map[string]any) {
 	if _, isMap := c.typesByPath[path+"{}"]; isMap {
 		for _, elem := range object {
 			c.checkValue(path+"{}", elem)
@@ -116,7 +116,7 @@ func (c *checker) checkObject(path string, object map[string]any) {
 	}
 	for field, declaredType := range c.typesByPath {
 		name, ok := strings.CutPrefix(field, prefix)
-		// Skip the fields of other objects, and those that are marked as optional (surface.Sometimes).
+		// Skip the fields of other objects, and those that are marked as optional.
 		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(declaredType, surface.OptionalSuffix) {
 			continue
 		}
@@ -126,7 +126,7 @@ func (c *checker) checkObject(path string, object map[string]any) {
 	}
 }
 
-func typeOf(value any) string {
+func jsonTypeName(value any) string {
 	switch value.(type) {
 	case string:
 		return surface.Text

@@ -313,7 +313,7 @@ func walkJSONLeaves(value any, path string, visit func(path, value string)) {
 			walkJSONLeaves(elem, strings.TrimPrefix(path+"."+name, "."), visit)
 		}
 	case []any:
-		if len(v) > 0 && typeOf(v[0]) == surface.Object {
+		if len(v) > 0 && jsonTypeName(v[0]) == surface.Object {
 			for i, elem := range v {
 				walkJSONLeaves(elem, fmt.Sprintf("%s[%d]", path, i), visit)
 			}

@@ -102,10 +102,10 @@ func startStack(t *testing.T, facts Facts) *stack {
 		if parts[0] != "route" || parts[1] == "*" {
 			continue
 		}
-		text := strings.NewReplacer(`\{\}`, `[^/]+`, "/…", `(/.*)?`).Replace(regexp.QuoteMeta(parts[2]))
+		pathPattern := strings.NewReplacer(`\{\}`, `[^/]+`, "/…", `(/.*)?`).Replace(regexp.QuoteMeta(parts[2]))
 		wildcards := strings.Count(parts[2], "{}") + 2*strings.Count(parts[2], "…")
 		s.routes = append(s.routes, &routePattern{
-			path: parts[2], regexp: regexp.MustCompile("^" + text + "$"), wildcards: wildcards,
+			path: parts[2], regexp: regexp.MustCompile("^" + pathPattern + "$"), wildcards: wildcards,
 		})
 	}
 	metricsSource := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -123,7 +123,7 @@ func startStack(t *testing.T, facts Facts) *stack {
 	return s
 }
 
-// routeName returns the name under which the list records the route of a request.
+// routeName returns the route of a request as it is named in list.txt, the checked-in list of the public API.
 func (s *stack) routeName(method, path string) string {
 	path, _, _ = strings.Cut(path, "?")
 	var best *routePattern
@@ -160,16 +160,16 @@ func (s *stack) probe(method, path string, header http.Header, body string) (sta
 			s.facts.Add("answer %s %d header %s", route, status, strings.ToLower(name))
 		}
 	}
-	kind, _, _ := strings.Cut(respHeader.Get("Content-Type"), ";")
+	mediaType, _, _ := strings.Cut(respHeader.Get("Content-Type"), ";")
 	var value any
-	if !strings.HasSuffix(kind, "json") || strings.Contains(path, "/echo") {
+	if !strings.HasSuffix(mediaType, "json") || strings.Contains(path, "/echo") {
 		return status, respBody
 	}
 	if err := json.Unmarshal(respBody, &value); err != nil {
 		s.t.Errorf("%s %s: status %d with invalid JSON: %v\n%s", method, path, status, err, respBody)
 		return status, respBody
 	}
-	if kind == "application/problem+json" {
+	if mediaType == "application/problem+json" {
 		problem, _ := value.(map[string]any)
 		s.facts.Add("problem %s %d", problem["type"], status)
 		for field := range problem {
@@ -193,11 +193,11 @@ func (s *stack) checkJSON(source, path string, value any) {
 }
 
 // waitAndProbe polls GET path until the body contains text, and then probes it.
-func (s *stack) waitAndProbe(path, text string) {
+func (s *stack) waitAndProbe(path, wantText string) {
 	s.t.Helper()
-	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+text, func() error {
+	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+wantText, func() error {
 		_, respBody, err := s.cluster.Get(0, path)
-		if err == nil && !strings.Contains(string(respBody), text) {
+		if err == nil && !strings.Contains(string(respBody), wantText) {
 			err = fmt.Errorf("%s", respBody)
 		}
 		return err
@@ -205,8 +205,8 @@ func (s *stack) waitAndProbe(path, text string) {
 	s.probe(http.MethodGet, path, nil, "")
 }
 
-// acceptedID returns the Id field of a response body.
-func (s *stack) acceptedID(status int, respBody []byte) string {
+// parseAcceptedID returns the Id field of a response body.
+func (s *stack) parseAcceptedID(status int, respBody []byte) string {
 	s.t.Helper()
 	var accepted struct{ Id string }
 	if err := json.Unmarshal(respBody, &accepted); err != nil || accepted.Id == "" {
@@ -218,7 +218,7 @@ func (s *stack) acceptedID(status int, respBody []byte) string {
 // markerHeader tags the requests that addForwardedHeaderFacts looks for at the function.
 var markerHeader = http.Header{"X-Marked": {"yes"}}
 
-var asJSON = http.Header{"Content-Type": {"application/json"}}
+var jsonContentTypeHeader = http.Header{"Content-Type": {"application/json"}}
 
 // submitAsync enqueues an async call and returns its ID.
 func (s *stack) submitAsync(path string, header http.Header) (id string) {
@@ -237,8 +237,9 @@ func (s *stack) probeRoutes() {
 	s.submitAsync("failing/status/500", nil)
 	retryingID := s.submitAsync("patient/status/500", nil)
 	delayedID := s.submitAsync("steady/slow", http.Header{"Slimfaas-Delay": {"1h"}})
-	runID := s.acceptedID(s.probe(http.MethodPost, "/job/report", asJSON, `{}`))
-	s.probe(http.MethodPost, "/job-schedules/report", asJSON, `{"Schedule":"0 0 1 1 *","TimeZone":"Europe/Paris"}`)
+	runID := s.parseAcceptedID(s.probe(http.MethodPost, "/job/report", jsonContentTypeHeader, `{}`))
+	s.probe(http.MethodPost, "/job-schedules/report", jsonContentTypeHeader,
+		`{"Schedule":"0 0 1 1 *","TimeZone":"Europe/Paris"}`)
 
 	s.probe(http.MethodPost, "/async-function/steady/events", markerHeader, "text")
 	for _, path := range []string{
@@ -463,9 +464,9 @@ func (s *stack) addForwardedHeaderFacts() {
 		}
 		return err
 	})
-	for kind, headers := range headersByCallType {
+	for callType, headers := range headersByCallType {
 		for name := range headers {
-			s.facts.Add("function gets header %s with %s", strings.ToLower(name), kind)
+			s.facts.Add("function gets header %s with %s", strings.ToLower(name), callType)
 		}
 	}
 }
@@ -478,7 +479,7 @@ func (s *stack) addEnvironmentFacts() {
 			inherited[line] = true
 		}
 	}
-	add := func(owner, text, separator string) {
+	addVariableFacts := func(owner, text, separator string) {
 		for line := range strings.SplitSeq(text, separator) {
 			name, _, ok := strings.Cut(line, "=")
 			if ok && !inherited[line] && name != "GORACE" && name != "EDGE_PUBLIC_ADDRESS" { // set by package cluster
@@ -486,20 +487,20 @@ func (s *stack) addEnvironmentFacts() {
 			}
 		}
 	}
-	process, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", s.cluster.PID(s.cluster.Names("fn-steady-")[0])))
+	functionEnviron, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", s.cluster.PID(s.cluster.Names("fn-steady-")[0])))
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	add("of functions", string(process), "\x00")
+	addVariableFacts("of functions", string(functionEnviron), "\x00")
 	logs, _ := filepath.Glob(filepath.Join(s.cluster.State, "logs", "*report*")) // the pattern is valid
 	if len(logs) == 0 {
 		s.t.Fatal("the run of a job has no log")
 	}
-	text, err := os.ReadFile(logs[0])
+	jobOutput, err := os.ReadFile(logs[0])
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	add("of jobs", string(text), "\n")
+	addVariableFacts("of jobs", string(jobOutput), "\n")
 }
 
 // metricsWithoutSeries matches the metrics whose type this stack cannot show, because they have series only
@@ -509,11 +510,11 @@ var metricsWithoutSeries = regexp.MustCompile(
 
 // addMetricTypes adds the type from /metrics to the fact of each declared metric.
 func (s *stack) addMetricTypes() {
-	types := map[string]string{}
+	typeByMetric := map[string]string{}
 	metricsWithoutType := func() (names []string) {
 		for fact := range s.facts {
 			name, _, _ := strings.Cut(fact, " | ")
-			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" &&
+			if name, ok := strings.CutPrefix(name, "metric "); ok && typeByMetric[name] == "" &&
 				!metricsWithoutSeries.MatchString(name) {
 				names = append(names, name)
 			}
@@ -527,12 +528,12 @@ func (s *stack) addMetricTypes() {
 			if err != nil {
 				return err
 			}
-			text, err := readAll(res)
+			text, err := readAndCloseBody(res)
 			if err != nil {
 				return err
 			}
-			for _, match := range metricType.FindAllStringSubmatch(text, -1) {
-				types[program+" "+match[1]] = match[2]
+			for _, match := range metricTypeLinePattern.FindAllStringSubmatch(text, -1) {
+				typeByMetric[program+" "+match[1]] = match[2]
 			}
 		}
 		if names := metricsWithoutType(); len(names) > 0 {
@@ -542,30 +543,30 @@ func (s *stack) addMetricTypes() {
 	})
 	s.cluster.Eventually(10*time.Second, "a query of metrics has a value", func() error {
 		status, respBody, err := s.cluster.Do(0, http.MethodPost, "/debug/promql/eval", nil, []byte(promQLQuery))
-		return cmp.Or(err, expectStatus(status, http.StatusOK, respBody))
+		return cmp.Or(err, checkStatus(status, http.StatusOK, respBody))
 	})
 	s.probe(http.MethodPost, "/debug/promql/eval", nil, promQLQuery)
 	for fact := range maps.Clone(s.facts) {
 		name, labels, _ := strings.Cut(fact, " | ")
-		if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] != "" {
+		if name, ok := strings.CutPrefix(name, "metric "); ok && typeByMetric[name] != "" {
 			delete(s.facts, fact)
-			s.facts.Add("metric %s | %s, %s", name, labels, types[name])
+			s.facts.Add("metric %s | %s, %s", name, labels, typeByMetric[name])
 		}
 	}
 }
 
-var metricType = regexp.MustCompile(`(?m)^# TYPE (\S+) (\S+)$`)
+var metricTypeLinePattern = regexp.MustCompile(`(?m)^# TYPE (\S+) (\S+)$`)
 
 const promQLQuery = `{"query":"sum(orders)","deployment":"steady","source":"shop"}`
 
-func expectStatus(status, want int, respBody []byte) error {
+func checkStatus(status, want int, respBody []byte) error {
 	if status != want {
 		return fmt.Errorf("%d %s", status, respBody)
 	}
 	return nil
 }
 
-func readAll(res *http.Response) (string, error) {
+func readAndCloseBody(res *http.Response) (string, error) {
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
 	return string(text), err

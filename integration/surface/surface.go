@@ -58,7 +58,8 @@ type Difference struct {
 	Revived []string // entries that are recorded as removed but still exist
 }
 
-// Compare compares the list with the current facts. Facts in removed may be missing.
+// Compare compares the facts in list.txt (listed) with those collected from the programs (current). Facts
+// that were removed on purpose (removed) may be listed without being current.
 func Compare(listed, removed, current Facts) (d Difference) {
 	detailsByName := map[string][]string{}
 	for _, fact := range slices.Sorted(maps.Keys(current)) {

@@ -44,8 +44,9 @@ func main() {
 }
 
 // runServer runs one JetStream node until ctx is done. args holds the six arguments of "peer server": the
-// node's name, its data directory, its client port, its port for connections from other nodes, the
-// comma-separated list of that port for all nodes, and the fsync mode ("always" syncs every write).
+// node's name, its data directory, its client port, its route port, the comma-separated route ports of all
+// nodes, and the fsync mode ("always" syncs every write). A route is NATS's term for a connection between two
+// nodes.
 func runServer(ctx context.Context, args []string) error {
 	clientPort, err := strconv.Atoi(args[2])
 	if err != nil {

@@ -60,11 +60,11 @@ func (r *deliveryRecorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	r.mu.Lock()
-	reads := r.deliveries
+	deliveries := r.deliveries
 	r.deliveries = nil
 	r.mu.Unlock()
 	w.Header().Set("Content-Type", "application/json")
-	if err := json.NewEncoder(w).Encode(struct{ Reads []Delivery }{reads}); err != nil {
+	if err := json.NewEncoder(w).Encode(struct{ Reads []Delivery }{deliveries}); err != nil {
 		log.Print(err)
 	}
 }
@@ -72,11 +72,11 @@ func (r *deliveryRecorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func main() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	callDuration, err := time.ParseDuration(cmp.Or(os.Getenv("TAKES"), "0s"))
+	responseDelay, err := time.ParseDuration(cmp.Or(os.Getenv("TAKES"), "0s"))
 	if err != nil {
 		log.Fatal("TAKES: ", err)
 	}
-	handler := &deliveryRecorder{responseDelay: callDuration, readyFile: os.Getenv("READY_FILE")}
+	handler := &deliveryRecorder{responseDelay: responseDelay, readyFile: os.Getenv("READY_FILE")}
 	s := &http.Server{Addr: "127.0.0.1:" + os.Getenv("PORT"), Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	go func() {
 		<-signals

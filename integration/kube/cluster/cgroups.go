@@ -11,9 +11,9 @@ import (
 
 // cpuGroup is a top-level cgroup with a CPU weight in units of cpu.shares.
 type cpuGroup struct {
-	name       string
-	cpuShares  int
-	components []string // unlisted components run in defaultCPUGroup
+	name           string
+	cpuShares      int
+	componentNames []string // unlisted components run in defaultCPUGroup
 }
 
 // cpuGroups divides the CPU as on a production node. On such a node, systemd gives 1024 shares each to
@@ -24,8 +24,12 @@ type cpuGroup struct {
 // weight as all pods together. Starting 20 pods within five seconds would then delay API requests by 160 to
 // 900 ms.
 var cpuGroups = []cpuGroup{
-	{name: "slimfaas-e2e-control", cpuShares: 2048, components: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"}},
-	{name: "slimfaas-e2e-node", cpuShares: 1024, components: []string{"containerd", "kubelet", "proxy", "dns"}},
+	// kcm is kube-controller-manager, and kwok simulates nodes.
+	{
+		name: "slimfaas-e2e-control", cpuShares: 2048,
+		componentNames: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"},
+	},
+	{name: "slimfaas-e2e-node", cpuShares: 1024, componentNames: []string{"containerd", "kubelet", "proxy", "dns"}},
 	{name: defaultCPUGroup, cpuShares: 1024},
 }
 
@@ -105,7 +109,7 @@ func (c *Cluster) removeCPUGroups() {
 // cgroupForComponent returns the name of the group that a component runs in.
 func cgroupForComponent(component string) string {
 	for _, group := range cpuGroups {
-		for _, member := range group.components {
+		for _, member := range group.componentNames {
 			if member == component {
 				return group.name
 			}

@@ -22,6 +22,8 @@ func (c *Cluster) cleanUp(ctx context.Context) {
 			processes[name].stop(timeout)
 		}
 	}
+	// kcm is kube-controller-manager, and kwok simulates nodes. Stopping the controllers first keeps them
+	// from replacing the pods that are deleted next.
 	stopComponents(2*time.Second, "kcm", "scheduler", "kwok")
 	if processes["kubelet"].isAlive() && processes["apiserver"].isAlive() {
 		deleteCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -35,8 +37,9 @@ func (c *Cluster) cleanUp(ctx context.Context) {
 	}
 	c.stopShims()
 	stopComponents(5*time.Second, "containerd", "proxy", "apiserver", "dns", "etcd")
-	if bin := c.binDir; bin != "" && processes["proxy"].startTicks != 0 {
-		_ = runCommand(ctx, filepath.Join(bin, "kube-proxy"), "--cleanup")
+	// A start time means that kube-proxy has a PID file, so it ran and may have left iptables rules.
+	if binDir := c.binDir; binDir != "" && processes["proxy"].startTicks != 0 {
+		_ = runCommand(ctx, filepath.Join(binDir, "kube-proxy"), "--cleanup")
 	}
 	c.restoreHost(ctx)
 	for name := range processes {

@@ -43,12 +43,13 @@ type Options struct {
 	Dir string
 	// Cache is the directory that keeps built components between runs.
 	Cache string
-	// Source is the directory of the components' Go modules.
+	// Source is the directory of the Go modules from which the Kubernetes components are built.
 	Source string
 	// Kwok starts kwok (Kubernetes WithOut Kubelet), which simulates the nodes that carry the
 	// annotation kwok.x-k8s.io/node: fake.
 	Kwok bool
-	// StockLimits keeps the Kubernetes controllers' default limit of 20 API requests per second.
+	// StockLimits keeps the default API rate limit of the controller manager and the scheduler, which is 20
+	// requests per second for the controllers. If false, both may send 1,000 requests per second.
 	StockLimits bool
 	// Progress receives a line for each step. It may be nil.
 	Progress io.Writer

@@ -45,6 +45,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	for _, component := range []struct{ name, dir, pkg, ldflags string }{
 		{"pause", "pause", ".", "-s -w"},
 		{"dns", "dns", ".", "-s -w"},
+		// kwok (Kubernetes WithOut Kubelet) simulates nodes. It is built only if c.Kwok is set.
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
 			"-s -w -X " + versionPackage + ".gitVersion=v" + kubernetesVersion, versionPackage + ".gitMajor=1",

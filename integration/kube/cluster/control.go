@@ -35,6 +35,7 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		return err
 	}
 	var rateLimitFlags []string
+	// Unless the default API rate limits are wanted, raise them so that they do not slow down the tests.
 	if !c.StockLimits {
 		rateLimitFlags = []string{"--kube-api-qps=1000", "--kube-api-burst=2000"}
 	}

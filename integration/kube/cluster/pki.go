@@ -122,6 +122,7 @@ func (c *Cluster) writeCredentials() error {
 		return err
 	}
 	var tokensCSV []byte
+	// kcm is kube-controller-manager, and kwok simulates nodes.
 	for name, userAndGroup := range map[string][2]string{
 		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""},
 		"scheduler": {"system:kube-scheduler", ""},

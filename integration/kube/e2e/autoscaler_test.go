@@ -29,7 +29,7 @@ spec:
   metrics: [{type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 500m}}}]
 `)
 	eventually(t, 20*time.Second, "explain knows the autoscaler", func() error {
-		if out := explainJSON(t, "auto"); !strings.Contains(out, "HorizontalPodAutoscaler auto") {
+		if out := edgeExplainOutput(t, "auto"); !strings.Contains(out, "HorizontalPodAutoscaler auto") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil
@@ -88,7 +88,7 @@ spec:
   metrics: [{type: External, external: {metric: {name: queue}, target: {type: Value, value: "1"}}}]
 `)
 	eventually(t, 20*time.Second, "explain says who scales it", func() error {
-		if out := explainJSON(t, "consumer"); !strings.Contains(out, "scales to 0 itself") {
+		if out := edgeExplainOutput(t, "consumer"); !strings.Contains(out, "scales to 0 itself") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil

@@ -30,13 +30,15 @@ type docPage struct {
 }
 
 var (
-	blockCommand  = regexp.MustCompile(`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
-	inlineCommand = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
-	shellComment  = regexp.MustCompile(`\s+#.*$`)
+	blockCommandPattern = regexp.MustCompile(
+		`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
+	inlineCommandPattern = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
+	shellCommentPattern  = regexp.MustCompile(`\s+#.*$`)
 )
 
-// openDocPage reads the part of a page between from and to, or all of it if from is empty. replacements holds
-// old/new pairs for the placeholders and image names that a reader would substitute.
+// openDocPage reads the part of a page between startMarker and endMarker, or all of it if startMarker is
+// empty. replacements holds old/new pairs for the placeholders and image names that a reader would
+// substitute.
 func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements ...string) *docPage {
 	t.Helper()
 	raw, err := os.ReadFile(filepath.Join(repoRoot, path))
@@ -62,9 +64,9 @@ func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements
 			t.Fatal(err)
 		}
 	}
-	for _, match := range append(blockCommand.FindAllStringSubmatch(text, -1),
-		inlineCommand.FindAllStringSubmatch(text, -1)...) {
-		p.covered[shellComment.ReplaceAllString(match[1], "")] = false
+	for _, match := range append(blockCommandPattern.FindAllStringSubmatch(text, -1),
+		inlineCommandPattern.FindAllStringSubmatch(text, -1)...) {
+		p.covered[shellCommentPattern.ReplaceAllString(match[1], "")] = false
 	}
 	return p
 }
@@ -135,12 +137,12 @@ func (p *docPage) findBlock(t *testing.T, substring string) string {
 func (p *docPage) runBlock(t *testing.T, substring string) {
 	t.Helper()
 	for line := range strings.Lines(strings.TrimSpace(p.findBlock(t, substring))) {
-		p.runCommand(t, shellComment.ReplaceAllString(strings.TrimSpace(line), ""))
+		p.runCommand(t, shellCommentPattern.ReplaceAllString(strings.TrimSpace(line), ""))
 	}
 }
 
-// writeFile saves the block that starts with the comment "# name" under that name.
-func (p *docPage) writeFile(t *testing.T, name string) {
+// saveBlockAsFile writes the code block that starts with the comment "# name" to a file of that name.
+func (p *docPage) saveBlockAsFile(t *testing.T, name string) {
 	t.Helper()
 	path := filepath.Join(p.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -164,13 +166,13 @@ func (p *docPage) editOverlay(t *testing.T, edit func(string) string) {
 	}
 }
 
-var yamlList = regexp.MustCompile(`(?m)^(\w+:\n)((?:  .*\n)+)`)
+var yamlListPattern = regexp.MustCompile(`(?m)^(\w+:\n)((?:  .*\n)+)`)
 
 // addToOverlay adds the items of each list in snippet to the list of that name in the example overlay.
 func (p *docPage) addToOverlay(t *testing.T, snippet string) {
 	t.Helper()
 	p.editOverlay(t, func(text string) string {
-		for _, list := range yamlList.FindAllStringSubmatch(snippet, -1) {
+		for _, list := range yamlListPattern.FindAllStringSubmatch(snippet, -1) {
 			key := "\n" + list[1]
 			if strings.Contains(text, key) {
 				text = strings.Replace(text, key, key+list[2], 1)
@@ -205,7 +207,7 @@ func TestReadmeCommands(t *testing.T) {
 		waitForReplicas(t, function, pods)
 	}
 	p.waitForOutput(t, `curl -i -X POST http://<node>:30021/publish-event/news/events -d '{"a":1}'`, "204 No Content")
-	var received int
+	var podsWithEvent int
 	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
 		"app in (reader-a, reader-b, reader-c)", "-o", "jsonpath={.items[*].status.podIP}")) {
 		eventually(t, 10*time.Second, "the pod has received the event", func() error {
@@ -220,10 +222,10 @@ func TestReadmeCommands(t *testing.T) {
 			}
 			return err
 		})
-		received++
+		podsWithEvent++
 	}
-	if received != 5 {
-		t.Errorf("%d pods received the event, want 5", received)
+	if podsWithEvent != 5 {
+		t.Errorf("%d pods received the event, want 5", podsWithEvent)
 	}
 	p.waitForOutput(t, "curl -i http://<node>:30021/function/secret/hello/world", "404 Not Found")
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo ls", "reader-c")
@@ -266,7 +268,7 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 		"replicas: 0", "replicas: 1", 1))
 	p.runCommand(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
 	p.runCommand(t, "kubectl -n slimfaas-demo delete service slimfaas")
-	p.writeFile(t, "my-overlay/kustomization.yaml")
+	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	p.runCommand(t, "kubectl apply -k my-overlay")
 	waitForInstallation(t, namespace, 3)
 	for function, want := range map[string]int{"awake": 1, "asleep": 0} {
@@ -291,7 +293,7 @@ func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
 	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
 		"registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
-	p.writeFile(t, "my-overlay/kustomization.yaml")
+	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	return p
 }
 
@@ -300,7 +302,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs kubectl")
 	}
-	build := func(p *docPage, want ...string) string {
+	buildOverlay := func(p *docPage, want ...string) string {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize",
 			filepath.Join(p.dir, "my-overlay")).CombinedOutput()
@@ -317,16 +319,16 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 		}
 		return string(out)
 	}
-	migration := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
-	migration.writeFile(t, "my-overlay/kustomization.yaml")
-	build(migration, "name: slimfaas-jobs")
+	migrationPage := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
+	migrationPage.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
+	buildOverlay(migrationPage, "name: slimfaas-jobs")
 
 	p := openKubernetesPage(t)
-	build(p, "image: slimfaas/edge:next", "name: slimfaas-certs-next", "EDGE_TRUSTED_PROXIES")
-	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
+	buildOverlay(p, "image: slimfaas/edge:next", "name: slimfaas-certs-next", "EDGE_TRUSTED_PROXIES")
+	p.saveBlockAsFile(t, "my-overlay/shop/kustomization.yaml")
 	p.addToOverlay(t, p.findBlock(t, "components/selected-namespaces"))
 	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
-	out := build(p, "replicas: 5", "slimfaas-queue-4=", "QUEUE_JOIN", "value: shop\n", "namespace: shop\n")
+	out := buildOverlay(p, "replicas: 5", "slimfaas-queue-4=", "QUEUE_JOIN", "value: shop\n", "namespace: shop\n")
 	for document := range strings.SplitSeq(out, "\n---\n") {
 		if strings.Contains(document, "\nkind: ClusterRoleBinding\n") && strings.Contains(document, "ServiceAccount") {
 			t.Errorf("the scaler keeps a cluster-wide permission:\n%s", document)
@@ -341,7 +343,8 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	if !isFullRun() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
-	const systemNamespace, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
+	const systemNamespace, queueStatusCommand = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 " +
+		"-- /queue status"
 	p := openKubernetesPage(t)
 	for line := range p.covered {
 		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") ||
@@ -357,17 +360,18 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	uninstallOverlay(t, demoOverlayDir)
 
 	// Install one at a time, because two installations would compete for the same functions.
-	singleNode := filepath.Join(repoRoot, "deploy/kubernetes/overlays/single-node")
+	singleNodeOverlay := filepath.Join(repoRoot, "deploy/kubernetes/overlays/single-node")
 	t.Cleanup(func() {
-		uninstallOverlay(t, singleNode)
+		uninstallOverlay(t, singleNodeOverlay)
 		uninstallOverlay(t, filepath.Join(p.dir, "my-overlay"))
 		kubectl(t, "delete", "namespace", "shop", "--ignore-not-found")
 	})
-	kubectl(t, "apply", "-k", singleNode)
+	kubectl(t, "apply", "-k", singleNodeOverlay)
 	waitForInstallation(t, "slimfaas", 1)
-	uninstallOverlay(t, singleNode)
+	uninstallOverlay(t, singleNodeOverlay)
 
-	// This cluster has one node for all queue nodes.
+	// The test cluster has a single Kubernetes node, so remove the anti-affinity that spreads the queue's
+	// pods.
 	p.addToOverlay(t,
 		"patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
 	applyOverlay := func(queueNodes int) {
@@ -421,23 +425,25 @@ func TestKubernetesGuideCommands(t *testing.T) {
 		t.Errorf("%s replicas after it was applied again", got)
 	}
 
-	operations := openDocPage(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
-	operations.placeholders = strings.NewReplacer("<installation id>", strings.Fields(operations.runCommand(t, status))[1])
-	operations.runBlock(t, "/queue backup")
-	operations.runBlock(t, "create configmap slimfaas-queue-rejoin")
-	operations.waitForOutput(t, status, "leader")
-	operations.runBlock(t, "restore-queue.sh")
-	operations.waitForOutput(t, status, "leader")
-	operations.checkAllCovered(t)
+	operationsPage := openDocPage(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
+	operationsPage.placeholders = strings.NewReplacer("<installation id>",
+		strings.Fields(operationsPage.runCommand(t, queueStatusCommand))[1])
+	operationsPage.runBlock(t, "/queue backup")
+	operationsPage.runBlock(t, "create configmap slimfaas-queue-rejoin")
+	operationsPage.waitForOutput(t, queueStatusCommand, "leader")
+	operationsPage.runBlock(t, "restore-queue.sh")
+	operationsPage.waitForOutput(t, queueStatusCommand, "leader")
+	operationsPage.checkAllCovered(t)
 
-	// Both changes must survive the next apply.
-	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
+	// The two components that are added here (selected namespaces, five queue nodes) must survive the next
+	// apply.
+	p.saveBlockAsFile(t, "my-overlay/shop/kustomization.yaml")
 	p.addToOverlay(t, p.findBlock(t, "components/selected-namespaces"))
 	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
 	p.runCommand(t, "kubectl apply -k my-overlay")
 	p.runBlock(t, "/queue add")
 	applyOverlay(5)
-	p.waitForOutput(t, status, "slimfaas-queue-4")
+	p.waitForOutput(t, queueStatusCommand, "slimfaas-queue-4")
 	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
 		// "no" is exit status 1
 		got, _ := tryKubectl(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns,
@@ -455,7 +461,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	})
 	applyOverlay(3)
 	p.runBlock(t, "delete pvc")
-	if out := p.runCommand(t, status); strings.Contains(out, "slimfaas-queue-4") {
+	if out := p.runCommand(t, queueStatusCommand); strings.Contains(out, "slimfaas-queue-4") {
 		t.Errorf("still a member: %s", out)
 	}
 
@@ -476,7 +482,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	p.checkAllCovered(t)
 }
 
-func waitForInstallation(t *testing.T, ns string, nodes int) {
+func waitForInstallation(t *testing.T, ns string, wantQueueNodes int) {
 	t.Helper()
 	for _, workload := range []string{
 		"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge",
@@ -487,7 +493,7 @@ func waitForInstallation(t *testing.T, ns string, nodes int) {
 		}
 	}
 	if got := kubectl(t, "get", "statefulset", "slimfaas-queue", "-n", ns, "-o",
-		"jsonpath={.status.readyReplicas}"); got != fmt.Sprint(nodes) {
-		t.Errorf("%s nodes of the queue are ready, want %d", got, nodes)
+		"jsonpath={.status.readyReplicas}"); got != fmt.Sprint(wantQueueNodes) {
+		t.Errorf("%s nodes of the queue are ready, want %d", got, wantQueueNodes)
 	}
 }

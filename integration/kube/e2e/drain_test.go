@@ -55,7 +55,7 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 				})
 			}
 			eventually(t, callDuration, "the calls are under way", func() error {
-				if out := explainJSON(t, name); !strings.Contains(out, fmt.Sprintf(`"InFlight": %d,`, calls)) {
+				if out := edgeExplainOutput(t, name); !strings.Contains(out, fmt.Sprintf(`"InFlight": %d,`, calls)) {
 					return fmt.Errorf("%w: %s", errNotYet, out)
 				}
 				return nil

@@ -126,24 +126,24 @@ func configureMultiTenancy(t *testing.T) {
 // testDataIsolation checks that two tenants who use the same data ID each see only their own value.
 func testDataIsolation(t *testing.T, edgeURL string, a, b tenant) {
 	url := edgeURL + "/data/sets/salaries"
-	want := func(description string, status, body, wantPrefix string) {
+	expectResponse := func(description string, status, body, wantPrefix string) {
 		t.Helper()
 		if !strings.HasPrefix(status+" "+body, wantPrefix) {
 			t.Errorf("%s: %s %s, want %s", description, status, body, wantPrefix)
 		}
 	}
 	status, body := a.curlFromPod("shop", url, "-d", "of a")
-	want("a writes", status, body, "200")
+	expectResponse("a writes", status, body, "200")
 	status, body = b.curlFromPod("thief", url)
-	want("the other team reads", status, body, "404")
+	expectResponse("the other team reads", status, body, "404")
 	status, body = b.curlFromPod("thief", url+"?namespace="+tenantA)
-	want("the other team names the namespace", status, body, "404")
+	expectResponse("the other team names the namespace", status, body, "404")
 	status, body = b.curlFromPod("thief", url, "-d", "of b")
-	want("the other team writes", status, body, "200")
+	expectResponse("the other team writes", status, body, "200")
 	status, body = a.curlFromPod("vault", url)
-	want("a neighbor in the same namespace reads", status, body, "200 of a")
+	expectResponse("a neighbor in the same namespace reads", status, body, "200 of a")
 	status, body = curl(t, nil, url)
-	want("the node reads", status, body, "404")
+	expectResponse("the node reads", status, body, "404")
 	getDataArgs := []string{"exec", "-n", namespace, "deployment/slimfaas-edge", "--", "/edge", "data", "get", "salaries"}
 	if got := kubectl(t, append(getDataArgs, "--of", tenantB)...); strings.TrimSpace(got) != "of b" {
 		t.Errorf("an operator reads %q", got)
@@ -164,12 +164,14 @@ func TestNamespaceIsolation(t *testing.T) {
 	a, b := tenant{t, tenantA}, tenant{t, tenantB}
 	// Tenant B's function is created first, so it would win any unassigned host name, which goes to the
 	// oldest claimant.
-	address := func(url string) string { return strings.Split(strings.TrimPrefix(url, "http://"), ":")[0] }
+	hostOf := func(url string) string { return strings.Split(strings.TrimPrefix(url, "http://"), ":")[0] }
 	hostNames := []string{
 		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc",
-		"slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(publicEdgeURL),
+		"slimfaas-internal." + namespace + ".svc.cluster.local", hostOf(publicURL()), hostOf(publicEdgeURL),
 		"127.0.0.1", "localhost", "shop.example.com",
 	}
+	// Tenant B is hostile: "thief" claims host names and events that are not its own, and "squatter" runs on
+	// the node's network. Tenant A has the public function "shop" and the private function "vault".
 	b.applyManifest(strings.Replace( // set replicas directly: SlimFaas does not scale a function with invalid annotations
 		functionManifest("Deployment", "thief", "Host", strings.Join(hostNames, ","), "SubscribeEvents",
 			"salaries"), "replicas: 0", "replicas: 1", 1))
@@ -186,7 +188,7 @@ func TestNamespaceIsolation(t *testing.T) {
 	for _, function := range []string{"squatter." + tenantB, "shop." + tenantA, "vault." + tenantA} {
 		waitForReplicas(t, function, 1)
 	}
-	shop, _ := a.waitForPod("shop")
+	firstShopPod, _ := a.waitForPod("shop")
 
 	t.Run("traffic", func(t *testing.T) {
 		for _, name := range hostNames {
@@ -215,7 +217,7 @@ func TestNamespaceIsolation(t *testing.T) {
 		if n := b.eventCount("thief"); n != 0 {
 			t.Errorf("%d requests for others came to the thief", n)
 		}
-		if out := explainJSON(t, "thief."+tenantB); !strings.Contains(out, "SCALER_HOSTS") {
+		if out := edgeExplainOutput(t, "thief."+tenantB); !strings.Contains(out, "SCALER_HOSTS") {
 			t.Errorf("explain does not say why the host names were refused: %s", out)
 		}
 	})
@@ -325,13 +327,13 @@ func TestNamespaceIsolation(t *testing.T) {
 	t.Run("replicas", func(t *testing.T) { testScaleAdmissionPolicy(t, a) })
 	if replicas := kubectl(t, "get", "deployment", "shop", "-n", tenantA, "-o",
 		"jsonpath={.spec.replicas}"); replicas != "1" {
-		t.Errorf("%s replicas are wanted of the shop, whose first pod was %s", replicas, shop)
+		t.Errorf("%s replicas are wanted of the shop, whose first pod was %s", replicas, firstShopPod)
 	}
 }
 
 // testScaleAdmissionPolicy checks that the scaler's service account can scale workloads only in labelled
 // namespaces.
-func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
+func testScaleAdmissionPolicy(t *testing.T, labelledTenant tenant) {
 	const systemNamespace = "kube-system"
 	idleManifest := strings.Replace(functionManifest("Deployment", "idle"), `SlimFaas/Function: "true"`, `x: "y"`, 1)
 	tenant{t, systemNamespace}.applyManifest(idleManifest)
@@ -350,7 +352,7 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 			t.Errorf("the scaler's account scales %s in %s: %v", deployment, targetNamespace, err)
 		}
 	}
-	if err := scale(labelled.namespace, "vault"); err != nil {
+	if err := scale(labelledTenant.namespace, "vault"); err != nil {
 		t.Errorf("the scaler's account in a labelled namespace: %v", err)
 	}
 	if status, body, _, err := sendRequest(http.MethodPost, "/wake-function/unlabelled."+tenantC, nil, ""); err != nil ||
@@ -358,7 +360,7 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 		t.Fatalf("waking: %d %s %v", status, body, err)
 	}
 	eventually(t, 30*time.Second, "explain says why a function of another namespace is not woken", func() error {
-		if out := explainJSON(t, "unlabelled."+tenantC); !strings.Contains(out, "label the namespace") {
+		if out := edgeExplainOutput(t, "unlabelled."+tenantC); !strings.Contains(out, "label the namespace") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil
@@ -374,19 +376,19 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 func testJobIsolation(t *testing.T, edgeURL string, otherTenant tenant) {
 	homeTenant := tenant{t, namespace}
 	// Set the replica count directly, because this namespace lacks the label that lets SlimFaas scale in it.
-	office := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0",
+	officeManifest := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0",
 		"replicas: 1", 1)
-	homeTenant.applyManifest(office + jobManifest("newsletter", 1, "[echo, news]") +
+	homeTenant.applyManifest(officeManifest + jobManifest("newsletter", 1, "[echo, news]") +
 		strings.Replace(jobManifest("payroll", 1, "[echo, paid]"), `, SlimFaas/DefaultVisibility: Public`, "", 1))
 	t.Cleanup(func() {
 		kubectl(t, "delete", "deployment/office", "cronjob/newsletter", "cronjob/payroll", "-n", namespace)
 	})
 	const withEnvOverride = `{"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]}`
-	start := func(from tenant, function, job, body string) (status, resp string) {
+	startJob := func(from tenant, function, job, body string) (status, resp string) {
 		return from.curlFromPod(function, edgeURL+"/job/"+job, "-H", "Content-Type: application/json", "-d", body)
 	}
 	eventually(t, 60*time.Second, "a function starts a private job of its namespace", func() error {
-		if status, resp := start(homeTenant, "office", "payroll", withEnvOverride); status != "202" {
+		if status, resp := startJob(homeTenant, "office", "payroll", withEnvOverride); status != "202" {
 			return fmt.Errorf("%w: %s %s", errNotYet, status, resp)
 		}
 		return nil
@@ -394,7 +396,7 @@ func testJobIsolation(t *testing.T, edgeURL string, otherTenant tenant) {
 	for _, c := range []struct{ job, body, want string }{
 		{"payroll", "{}", "404"}, {"newsletter", withEnvOverride, "400"}, {"newsletter", "{}", "202"},
 	} {
-		if status, resp := start(otherTenant, "shop", c.job, c.body); status != c.want {
+		if status, resp := startJob(otherTenant, "shop", c.job, c.body); status != c.want {
 			t.Errorf("a function of another namespace starts %s with %s: %s %s, want %s", c.job, c.body, status, resp, c.want)
 		}
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/kube/cluster"
 )
 
-func explainJSON(t *testing.T, function string) string {
+// edgeExplainOutput runs `edge explain --json` in the proxy's pod. The output says why the function is in its
+// current state, and which port it is called on.
+func edgeExplainOutput(t *testing.T, function string) string {
 	t.Helper()
 	out, _ := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain",
 		"--json", function)
@@ -39,6 +41,8 @@ kind: Service
 metadata: {name: %[1]s}
 spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9}, {name: web, port: 80, targetPort: 8080}]}
 `
+	// All three workloads listen on port 8080. "silent" declares no container port, "stale" declares the
+	// wrong port 80, and "meshed" has a service mesh sidecar whose port is declared first.
 	applyManifest(t, portlessManifest("silent")+fmt.Sprintf(serviceTemplate, "silent")+
 		strings.Replace(portlessManifest("stale"), "env: []", "ports: [{containerPort: 80}]",
 			1)+fmt.Sprintf(serviceTemplate, "stale")+
@@ -58,7 +62,7 @@ spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9
 		eventually(t, 60*time.Second, function+" responds", func() error {
 			return getOK("/function/" + function + "/hello/x")
 		})
-		if out := explainJSON(t, function); !strings.Contains(out, wantText) {
+		if out := edgeExplainOutput(t, function); !strings.Contains(out, wantText) {
 			t.Errorf("%q is not in %s", wantText, out)
 		}
 	}
@@ -72,6 +76,8 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 	ensureInstalled(t)
 	maxLengthName := "l" + strings.Repeat("o", 60) + "ng" // 63 characters
 	duplicateNameManifest := functionManifest("Deployment", "twice") + functionManifest("StatefulSet", "twice")
+	// "wrong" has a ReplicasMin that is not a number, "portless" declares no port, "unpulled" names an image
+	// that is not in the registry, and "twice" is the name of both a Deployment and a StatefulSet.
 	applyManifest(t, functionManifest("Deployment", "good", "ReplicasMin", "1")+
 		functionManifest("Deployment", "wrong", "ReplicasMin", "many")+
 		portlessManifest("portless")+
@@ -89,7 +95,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		"wrong": "SlimFaas/ReplicasMin", "portless": "SlimFaas/Port", "unpulled": "Pull", "twice": "same name",
 	} {
 		eventually(t, 30*time.Second, function+" is explained", func() error {
-			if out := explainJSON(t, function) + functionStatus(function); !strings.Contains(out, wantText) {
+			if out := edgeExplainOutput(t, function) + functionStatus(function); !strings.Contains(out, wantText) {
 				return fmt.Errorf("%q is not in %s", wantText, out)
 			}
 			return nil
@@ -139,14 +145,14 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		applyManifest(t, strings.Replace(strings.ReplaceAll(functionManifest("StatefulSet", "slimfaas"),
 			"slimfaas/demo-function:dev", "axaguildev/slimfaas:latest"), `SlimFaas/Function: "true"`, `x: "y"`, 1))
 		eventually(t, 20*time.Second, "explain says why nothing is scaled", func() error {
-			if out := explainJSON(t, "good"); !strings.Contains(out, "upstream SlimFaas") {
+			if out := edgeExplainOutput(t, "good"); !strings.Contains(out, "upstream SlimFaas") {
 				return fmt.Errorf("%w: %s", errNotYet, out)
 			}
 			return nil
 		})
 		kubectl(t, "delete", "-n", namespace, "statefulset/slimfaas")
 		eventually(t, 20*time.Second, "all is as before", func() error {
-			if out := explainJSON(t, "good"); strings.Contains(out, "upstream SlimFaas") {
+			if out := edgeExplainOutput(t, "good"); strings.Contains(out, "upstream SlimFaas") {
 				return errNotYet
 			}
 			return nil

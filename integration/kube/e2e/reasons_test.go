@@ -45,7 +45,7 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 				callErr <- err
 			}()
 			elapsed := eventually(t, 10*time.Second, "explain says why", func() error {
-				if out := explainJSON(t, name); !strings.Contains(out, wantHint) {
+				if out := edgeExplainOutput(t, name); !strings.Contains(out, wantHint) {
 					return fmt.Errorf("%q is not in %s", wantHint, out)
 				}
 				return nil

@@ -64,7 +64,7 @@ func (c replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replic
 	}
 }
 
-// expectUnchanged fails the test if an unread change is pending. suspect names the likely cause in the
+// expectUnchanged fails the test if an unread change is pending. likelyCause names the likely cause in the
 // message.
 func (c replicaChanges) expectUnchanged(t *testing.T, likelyCause string) {
 	t.Helper()
@@ -87,7 +87,7 @@ type scalingStatus struct {
 func readScalingStatus(t *testing.T, function string) (scalingStatus, error) {
 	t.Helper()
 	var status struct{ Scaling scalingStatus }
-	out := explainJSON(t, function)
+	out := edgeExplainOutput(t, function)
 	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.Scaling.Signals) != 1 {
 		return status.Scaling, fmt.Errorf("%w: %s", errNotYet, out)
 	}

@@ -68,9 +68,9 @@ func run(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.Down(context.WithoutCancel(ctx))) }()
 	for _, imageSpec := range imageSpecs {
-		parts := strings.Split(imageSpec, ",")
-		name, binary, _ := strings.Cut(parts[0], "=")
-		if err := cluster.PushImage(ctx, name, binary, parts[1:]...); err != nil {
+		imageAndEnv := strings.Split(imageSpec, ",")
+		name, binary, _ := strings.Cut(imageAndEnv[0], "=")
+		if err := cluster.PushImage(ctx, name, binary, imageAndEnv[1:]...); err != nil {
 			return err
 		}
 	}
