@@ -80,7 +80,7 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 	}
 }
 
-func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
+func TestAcceptMapsFailuresToEnqueueError(t *testing.T) {
 	t.Parallel()
 	respondWith := func(code wire.Code) SubmitFunc {
 		return func(context.Context, *wire.Op) (*wire.OpResult, error) { return &wire.OpResult{Code: code}, nil }

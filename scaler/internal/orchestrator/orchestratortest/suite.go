@@ -245,7 +245,7 @@ func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
 	fixture.InterruptWatch()
 	recorder.WaitForSnapshotAfter(t, snapshotCount)
 	if recorder.lostWatchCount == 0 {
-		t.Error("Sink.Lost was not called")
+		t.Error("Sink.WatchLost was not called")
 	}
 	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, revision)
 	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "the change", func(w orchestrator.Workload) bool {
