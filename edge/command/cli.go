@@ -25,6 +25,7 @@ func clientCommands() map[string]func(context.Context, []string, program.Termina
 			return runClient(ctx, append([]string{"ls", "--json"}, args...), terminal)
 		},
 	}
+	// This command tree only supplies the names, so it needs no function that creates a client.
 	for _, command := range cli.New("edge", "", nil).Commands() {
 		commands[command.Name()] = func(ctx context.Context, args []string, terminal program.Terminal) error {
 			return runClient(ctx, append([]string{command.Name()}, args...), terminal)

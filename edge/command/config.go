@@ -12,12 +12,12 @@ import (
 
 const envPrefix = "EDGE_"
 
-// config holds all settings of the edge, in groups that package app mostly declares. The group Neighbor
-// configures the connections to the queue nodes and the message bus.
+// config holds all settings of the edge, in groups that package app mostly declares.
 type config struct {
 	Log      settings.Log
 	Identity identityConfig
 	Listen   app.Listen
+	// Neighbor configures the connections to the queue nodes and the message bus.
 	Neighbor app.QueueLinks
 	Access   app.Access
 	Traffic  app.Traffic
@@ -52,6 +52,7 @@ func (c *config) appOptions() (app.Options, error) {
 	}
 	// The error is ignored, because the file is only a source of additional host names for this edge.
 	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
+	// ownHosts are the host names under which callers reach the edge itself, as opposed to a function.
 	ownHosts := serviceNames(string(resolvConf))
 	for _, value := range c.Access.OwnHosts {
 		host, ok := function.ParseOwnHost(value)

@@ -32,7 +32,8 @@ is taken from SLIMFAAS_API_KEY.
 
 var edgeProgram = program.Program[config]{
 	Name: "edge", Usage: usage, Run: run, Commands: clientCommands(), Surface: listSurface,
-	Log:   func(c *config) *settings.Log { return &c.Log },
+	Log: func(c *config) *settings.Log { return &c.Log },
+	// Admin returns the address at which "edge health" checks readiness.
 	Admin: func(c *config) string { return c.Listen.AdminAddress },
 }
 

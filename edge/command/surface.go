@@ -13,6 +13,7 @@ import (
 // listSurface lists the edge's public interface: its routes, JSON fields and metrics. Package surface
 // compares this list between releases to detect incompatible changes.
 func listSurface() []string {
+	// The metrics are only described, never collected, so their collectors need no data sources.
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.DescribeMetrics(obs.NewRegistry("edge"), &metrics.Collector{}, metrics.NewWakeHistogram(),
 			metrics.HealthCollector(nil), metrics.NewWorkersGauge(nil)))

@@ -112,19 +112,21 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 // table.
 func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, error) {
 	var records []*wire.FunctionRecord
-	tableIsPublished := false
+	scalerHasPublished := false
+	// The nil argument means that there is no earlier copy of the table, so all records are fetched.
 	for page, err := range queue.PullTable(ctx, nil) {
 		if err != nil {
 			return hold.Progress{}, err
 		}
-		tableIsPublished = tableIsPublished || page.GetDigest().GetVersion().GetEpoch() > 0
+		// The epoch numbers the terms of leading scalers, and is 0 until one has published the table.
+		scalerHasPublished = scalerHasPublished || page.GetDigest().GetVersion().GetEpoch() > 0
 		for _, record := range page.GetRecords() {
 			if !strings.HasPrefix(record.GetName(), job.FunctionKeyPrefix) {
 				records = append(records, record)
 			}
 		}
 	}
-	if !tableIsPublished {
+	if !scalerHasPublished {
 		return hold.Progress{}, errors.New("no scaler has published the list of functions")
 	}
 	return hold.ProgressOf(records), nil

@@ -72,9 +72,9 @@ type Caller struct {
 // Loopback and the configured networks grant permissions only if the Host header names this edge: as an IP
 // address, localhost or a subdomain of it, a name without dots, the DNS name of a Kubernetes Service, or one
 // of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
-// the edge, so that the Host header is the only sign that a request comes from that page. On a laptop,
-// replicas share the loopback address with the browser, so a loopback request with any other host name is
-// treated as coming from a web page.
+// the edge, so that the Host header is the only sign that a request comes from that page. A loopback request
+// with any other host name is also marked FromWebPage. Otherwise it would get a replica's permissions on a
+// laptop, where replicas share the loopback address with the browser.
 func (r Rules) Identify(request Request) Caller {
 	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
 	isLoopback := caller.Addr.IsLoopback()
@@ -140,8 +140,8 @@ func isFromWebPage(r Request) bool {
 	return !r.OnInternalListener || !strings.EqualFold(authority, r.Host)
 }
 
-// isTrustedHost reports whether a Host header names this edge. An empty Host is trusted, because browsers
-// always send one.
+// isTrustedHost reports whether a Host header allows the caller's address to grant permissions. It accepts
+// the names that IsEdgeHost accepts, subdomains of localhost, and an empty Host, which browsers never send.
 func (r Rules) isTrustedHost(host string) bool {
 	name := function.NormalizeHost(host)
 	return name == "" || strings.HasSuffix(name, ".localhost") || r.IsEdgeHost(host)

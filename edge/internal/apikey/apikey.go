@@ -59,6 +59,8 @@ func Open(file string, log *slog.Logger) (*Keys, error) {
 	return k, nil
 }
 
+// reload reads the file and, if its content has changed, replaces the keys. After an error, the previous keys
+// stay in use.
 func (k *Keys) reload() (changed bool, err error) {
 	raw, err := os.ReadFile(k.path)
 	if err != nil {
@@ -85,7 +87,7 @@ func (k *Keys) reload() (changed bool, err error) {
 // lineDiagnostics are messages about lines that do not make the file unusable.
 type lineDiagnostics struct {
 	warnings    []string // for lines that are used, but probably contain a mistake
-	skipReasons []string // for invalid lines that earlier releases accepted, which must not prevent a start
+	skipReasons []string // for invalid lines that are skipped, not fatal, because earlier releases accepted them
 }
 
 // parse parses the content of a key file. Errors and diagnostics identify a line by its number and never
@@ -112,10 +114,10 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		keyHash := sha256.Sum256([]byte(key))
 		hexHash, isHashed := cutHashPrefix(key)
 		switch {
-		case isHash(name) || name == "":
+		case isHexSHA256(name) || name == "":
 			addError("expected the name of a holder first, and then a key or sha256: and its hash")
 			continue
-		case isHashed && !isHash(hexHash):
+		case isHashed && !isHexSHA256(hexHash):
 			addError("expected 64 hexadecimal digits behind sha256:")
 			continue
 		case isHashed:
@@ -129,7 +131,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 			diagnostics.skipReasons = append(diagnostics.skipReasons, fmt.Sprintf("line %d: %s", lineNumber, problem))
 			continue
 		}
-		if isHash(key) {
+		if isHexSHA256(key) {
 			diagnostics.warnings = append(diagnostics.warnings,
 				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; "+
 					"if they are the SHA-256 of one, write sha256: before them", lineNumber))
@@ -156,7 +158,7 @@ func cutHashPrefix(key string) (hexHash string, ok bool) {
 	return key[separatorIndex+1:], true
 }
 
-func isHash(text string) bool {
+func isHexSHA256(text string) bool {
 	raw, err := hex.DecodeString(text)
 	return err == nil && len(raw) == sha256.Size
 }

@@ -9,6 +9,8 @@ import (
 )
 
 const (
+	// These patterns match the names of digest algorithms, and those of all hash schemes including the
+	// digests.
 	digestNamePattern = `(s?sha-?\d+|s?md-?[45]|blake-?[23][bs]?|ripemd-?\d*|keccak-?\d*)`
 	hashSchemePattern = `(s?sha|argon2\w*|bcrypt|scrypt|yescrypt|pbkdf2|crypt|hmac|hash(ed)?|whirlpool|` +
 		digestNamePattern + `)`
@@ -24,6 +26,7 @@ var hashFormatRegexp = regexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([]str
 	digestNamePattern + `[^a-z0-9].{22}`,     // Subresource Integrity: sha256-
 	`(md5|sha1|sha256|sha512)[0-9a-f]{32,}$`, // PostgreSQL
 	`\*[0-9a-f]{40}$`,                        // MySQL
+	// a hash followed by the name of its algorithm
 	`.{22,}[$:.=]` + digestNamePattern + `$`,
 }, "|") + `)`)
 
@@ -40,7 +43,7 @@ func entrySkipReason(firstField, name, key string) string {
 	_, keyIsHashed := cutHashPrefix(key)
 	_, startsWithHash := cutHashPrefix(firstField)
 	switch {
-	case name == "" || isHash(name) || startsWithHash ||
+	case name == "" || isHexSHA256(name) || startsWithHash ||
 		strings.ContainsAny(name, "$:=({") && hashFormatRegexp.MatchString(name):
 		return "expected the name of a holder first, and then a key or sha256: and its hash"
 	case !keyIsHashed && hashFormatRegexp.MatchString(key) && !isBase64(key):

@@ -52,6 +52,7 @@ import (
 
 // Options configures an edge. It holds the settings, and values derived from them and from the machine.
 type Options struct {
+	// Name is the unique name of this edge.
 	Name        string
 	Listen      Listen
 	Links       QueueLinks
@@ -70,7 +71,10 @@ type App struct {
 	options Options
 	log     *slog.Logger
 
-	loadTracker    *load.Tracker
+	loadTracker *load.Tracker
+	// functions holds this edge's runtime state of each function and its replicas. It is built from
+	// functionTable, the local copy of the records that the leading scaler publishes, which tableFollower
+	// keeps up to date.
 	functions      *replica.Set
 	functionTable  *table.Table
 	tableFollower  *table.Follower
@@ -100,9 +104,11 @@ type App struct {
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
 	publicServer, internalServer, adminServer *serve.Server
-	workerServer, peerServer                  *serve.Server // for workers, and for other edges that call them
-	isStopping                                atomic.Bool
-	shutdown                                  chan struct{} // closed when the edge stops accepting requests
+	// workerServer accepts the workers' WebSocket connections. peerServer accepts the calls that other edges
+	// forward to those workers.
+	workerServer, peerServer *serve.Server // for workers, and for other edges that call them
+	isStopping               atomic.Bool
+	shutdown                 chan struct{} // closed when the edge stops accepting requests
 }
 
 // Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
@@ -285,10 +291,12 @@ func (a *App) newDashboardCollector() *dashboard.Collector {
 
 // wakeAndWait wakes a function and waits until one of its replicas can be called.
 func (a *App) wakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error {
+	// The zero quota.Caller means that no per-caller limit applies to the wait.
 	lease, _, err := a.waker.Acquire(ctx, f, quota.Caller{}, timeout)
 	if err != nil {
 		return err
 	}
+	// The lease only proves that a replica is available, so release it at once.
 	lease.End()
 	return nil
 }
@@ -416,7 +424,9 @@ func (a *App) Run(ctx context.Context) error {
 // Updates of the function table are not included, because tableFollower has its own subscriptions.
 func (a *App) subscribeAll() (stop func()) {
 	unsubscribeFuncs := []func(){
+		// A hint announces a new replica before the function table lists it.
 		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.AddHint(m) }),
+		// With a hello, another edge announces that it is alive.
 		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.edgeRoster.HandleHello(m) }),
 		subscribe(a, wire.SubjectLoadRequest, func(m *wire.LoadAsk, _ string) {
 			if m.GetEdge() != a.options.Name {
@@ -428,6 +438,7 @@ func (a *App) subscribeAll() (stop func()) {
 				_ = a.bus.Respond(replySubject, a.recentAttempts.Find(m)) // best effort
 			}
 		}),
+		// A share is a part of an event's deliveries that another edge delegates to this one.
 		subscribe(a, wire.SubjectEventShare+"."+a.edgeRoster.Incarnation, a.eventPublisher.HandleShare),
 		a.bus.OnReconnect(a.loadTracker.RequestFullReport), // scalers may have missed reports
 	}
@@ -489,9 +500,8 @@ func (a *App) requestOnBus(ctx context.Context, subject string, m proto.Message)
 	return a.bus.Request(ctx, subject, m)
 }
 
-// requestFromOtherEdges sends a request on the bus and collects the replies of the other edges, if there are
-// any.
-func (a *App) requestFromOtherEdges(
+// queryOtherEdges sends a request on the bus and collects the replies of the other edges, if there are any.
+func (a *App) queryOtherEdges(
 	ctx context.Context, subject string, m proto.Message, timeout time.Duration,
 ) ([][]byte, error) {
 	if len(a.edgeRoster.Peers()) == 0 {
@@ -510,8 +520,8 @@ func (a *App) tableDigest() *wire.TableDigest {
 	return d
 }
 
-// checkQueueURLs refuses to send the token and bus traffic unencrypted to another machine, unless EDGE_INSECURE
-// is set.
+// checkQueueURLs calls CheckQueueURLs with this edge's settings, and logs a warning if EDGE_INSECURE has
+// allowed an unencrypted connection to another machine.
 func (a *App) checkQueueURLs() error {
 	sendsPlaintextRemotely, err := CheckQueueURLs(a.options.Links, a.tlsFiles != nil)
 	if sendsPlaintextRemotely && err == nil {

@@ -35,6 +35,8 @@ import (
 func (a *App) buildServers() {
 	options := a.options
 	quotaRule := a.callerQuotaRule()
+	// Uploads are limited only in number. They are streamed, so they reserve no bytes, and the byte limit is
+	// 0.
 	uploadBudget := message.NewBudget(options.Async.MaxUploads, 0, quotaRule)
 	requestCounts := &counters.Requests{}
 	var eventLoops *eventloop.Loops // nil if the event loop is disabled or unsupported
@@ -152,18 +154,19 @@ func (a *App) buildServers() {
 		MaxReplicas: options.Async.MaxManualReplicas, Log: a.log,
 		CallReader: httpapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return a.recentAttempts.FindOnAllEdges(ctx, query, a.requestFromOtherEdges)
+			return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)
 		},
 	})
 	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log, FlushStats: func(
 		ctx context.Context,
 	) {
-		statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // the 2 are this edge and the leading scaler
+		// XX of processes that must confirm the flush is the other edges, this edge and the leading scaler.
+		statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // +2 for this edge and the leading scaler
 	}})
 	if options.Listen.PublicMetrics {
 		api.HandleHealth(a.checkReady, metricsHandler)
 	} else {
-		api.HandleHealth(a.checkReady, nil)
+		api.HandleHealth(a.checkReady, nil) // no /metrics route
 	}
 	publicOptions := serve.Options{
 		Name: "public", Handler: markActive(api.PublicHandler()), Log: a.log, MaxConns: options.Listen.MaxConnections,
@@ -182,7 +185,7 @@ func (a *App) buildServers() {
 	}
 	internalOptions := publicOptions
 	internalOptions.Name, internalOptions.Handler = "internal", markActive(api.InternalHandler())
-	internalOptions.MaxConns, internalOptions.MaxPerAddress = 0, 0
+	internalOptions.MaxConns, internalOptions.MaxPerAddress = 0, 0 // no limits
 	// Plain enables the server's fast path for simple requests, and Parking names the event loops that take
 	// over idle connections.
 	publicOptions.Plain = options.Listen.FastPath
@@ -211,8 +214,8 @@ func (a *App) buildServers() {
 	})
 }
 
-// markActive wraps next so that each request ends the process's idle mode, in which package rest lowers
-// GOMAXPROCS to 1.
+// markActive wraps next so that each request takes the process out of idle mode. While the process is idle,
+// package rest (as in "at rest", not REST) lowers GOMAXPROCS to 1.
 func markActive(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest.MarkActive()

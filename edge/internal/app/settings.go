@@ -21,10 +21,12 @@ const settingsPrefix = "EDGE_"
 
 // Listen holds the settings of the listeners and their connection limits.
 type Listen struct {
-	PublicAddress          string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Address of the public HTTP listener (HTTP/1.1, and HTTP/2 by prior knowledge)."`
-	InternalAddress        string        `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
-	WebSocketAddress       string        `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address at which workers dial in. none: nothing listens there."`
-	AdminAddress           string        `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Address of /metrics, /health and /ready."`
+	PublicAddress    string `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Address of the public HTTP listener (HTTP/1.1, and HTTP/2 by prior knowledge)."`
+	InternalAddress  string `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
+	WebSocketAddress string `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address at which workers dial in. none: nothing listens there."`
+	AdminAddress     string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Address of /metrics, /health and /ready."`
+	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
+	// the host.
 	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"The listeners' published ports, as for docker run -p: 30021:5000,30031:5001. Links to the live page and its commands use these ports. The setting opens no port and gives no right. Our local stack and containers set the value."`
 	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"Certificate chain of the public listener, PEM. With EDGE_TLS_KEY_FILE, the listener speaks only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Changed files are reread. Empty: no TLS."`
 	TLSKeyFile             string        `env:"TLS_KEY_FILE" doc:"Key of EDGE_TLS_CERT_FILE, PEM."`
@@ -57,12 +59,15 @@ type Access struct {
 	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are internal, like replicas of trusted functions. Operators need EDGE_OPERATOR_CIDRS."`
 	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are operators on the internal listener, beside its loopback. The word gateway stands for the default gateway, the address under which a container sees its host. Empty: none."`
 	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operators' keys, written like EDGE_API_KEYS_FILE. A key opens the operators' routes of the internal listener from anywhere."`
-	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
-	NonBrowserAgents []string       `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
-	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
-	MaxKeylessDelay  time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
-	CorsAllowOrigin  string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
-	StrictOrigins    bool           `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
+	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
+	OwnHosts         []string `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
+	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
+	KeysFile         string   `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
+	// MaxKeylessDelay is the longest delay that an external caller without an API key may request for an
+	// async call.
+	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
+	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
+	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
 
 	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default
 }
@@ -128,16 +133,22 @@ type Sync struct {
 
 // Async holds the settings for async calls and events.
 type Async struct {
-	EnableDelivery     bool   `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
-	MaxDeliveries      uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
-	MaxDeliveryBytes   int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
-	MaxBodyBytes       int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
-	MaxUploads         int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
-	MaxEventBodyBytes  int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
-	MaxSubmissions     int64  `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`
-	MaxSubmissionBytes int64  `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
-	EventConcurrency   int    `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
-	MaxManualReplicas  int    `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
+	EnableDelivery bool `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
+	// MaxDeliveries limits the attempts of async calls in progress, and MaxDeliveryBytes their total payload
+	// size.
+	MaxDeliveries     uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
+	MaxDeliveryBytes  int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
+	MaxBodyBytes      int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
+	MaxUploads        int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
+	MaxEventBodyBytes int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
+	// MaxSubmissions limits the requests whose bodies are being received, and MaxSubmissionBytes their total
+	// size.
+	MaxSubmissions     int64 `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`
+	MaxSubmissionBytes int64 `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
+	EventConcurrency   int   `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
+	// MaxManualReplicas caps the replica count that an operator may request for a function without its own
+	// maximum.
+	MaxManualReplicas int `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
 }
 
 // Data holds the settings for the /data routes.
@@ -164,6 +175,7 @@ func (d *Data) isPublic(log *slog.Logger) bool {
 
 // Drain holds the settings for graceful shutdown.
 type Drain struct {
+	// Delay is how long the edge keeps accepting requests after it starts to fail its readiness check.
 	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"At a stop, how long to go on taking requests after /ready turned red, so that balancers notice. Kubernetes: 5s."`
 	Timeout time.Duration `env:"DRAIN" envDefault:"30s" doc:"At a stop, how long requests under way may go on; then, again, deliveries. What is left is cut."`
 }

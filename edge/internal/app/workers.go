@@ -60,8 +60,9 @@ func (options *Options) webSocketAddress() string {
 const maxPeerHeaderBytes = 256 << 10
 
 // setUpWorkers creates the hub that holds the workers' connections, and the server that accepts calls for
-// these workers from other edges. It returns the transport that reaches both workers and ordinary replicas.
-func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
+// these workers from other edges (peers). Edges authenticate to each other with peerToken. It returns the
+// transport that reaches both workers and ordinary replicas.
+func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 	options := a.options
 	allowedNames, err := worker.ParseNameAllowlist(options.Workers.AllowedNames)
 	if err != nil {
@@ -74,10 +75,11 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		Queue: a.queueClient, PeerAddress: a.advertisedPeerAddress, AllowedNames: allowedNames,
 		DrainTimeout: options.Drain.Timeout, Log: a.log,
 		ConnLimit: quota.NewPool("workers", int64(options.Workers.MaxWorkers), a.callerQuotaRule()),
-		Session:   func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
+		// Session returns the ID of the edge's session with the queue, and whether the edge is connected now.
+		Session: func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
 	})
 	serverOptions := serve.Options{
-		Name: "peers", Handler: a.workerHub.PeerHandler(token), Log: a.log, HTTP1Only: true,
+		Name: "peers", Handler: a.workerHub.PeerHandler(peerToken), Log: a.log, HTTP1Only: true,
 		MaxHeaderBytes: maxPeerHeaderBytes,
 	}
 	poolOptions := upstream.Options{
@@ -88,7 +90,7 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		poolOptions.TLS = a.tlsFiles.Client(tlsconf.Names("edge"))
 	}
 	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
-	return &worker.Transport{Hub: a.workerHub, Replicas: a.replicaPool, Peers: a.peerPool, Token: token}, nil
+	return &worker.Transport{Hub: a.workerHub, Replicas: a.replicaPool, Peers: a.peerPool, Token: peerToken}, nil
 }
 
 // listenForPeers opens the listener for other edges. Without TLS it binds to loopback, unless EDGE_INSECURE

@@ -115,6 +115,7 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
 		return "", &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
+	// Only a call that is not delayed, and whose body was not uploaded in parts, can start at once.
 	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
 		// With a nonzero RunSession, this edge offers to make the call's first attempt itself.
 		accept.RunSession = a.Deliverer.ExpectFirstAttempt(id)
@@ -123,7 +124,7 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 		// Keep waiting even if the caller disconnects. The response may assign the first attempt to this
 		// edge, and if it went unread, the queue would need two heartbeats to notice that nobody makes that
 		// attempt.
-		ctx = a.Deliverer.acceptTimeouts.contextWithTimeout(AcceptTimeout)
+		ctx = a.Deliverer.acceptTimeoutContexts.contextWithTimeout(AcceptTimeout)
 	} else {
 		timeoutCtx, cancel := context.WithTimeout(ctx, AcceptTimeout)
 		defer cancel()
@@ -133,6 +134,7 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 	if session := accept.GetRunSession(); session != 0 {
 		attempt := result.GetRun() // the first attempt, if the queue assigned it to this edge
 		if attempt != nil {
+			// The queue does not send back the payload that it has just received.
 			attempt.Payload, attempt.Size = accept.GetPayload(), uint64(len(accept.GetPayload()))
 		}
 		a.Deliverer.StartOrCancelFirstAttempt(id, session, attempt)

@@ -18,6 +18,8 @@ type attemptKey struct {
 	fencingToken uint64 // lets the queue reject the results of superseded attempts
 }
 
+// newAttemptKey returns the key for a call ID and a fencing token. It returns false if id has the wrong
+// length.
 func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
 	if len(id) != len(callid.ID{}) {
 		return attemptKey{}, false
@@ -30,10 +32,11 @@ func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
 type attempt struct {
 	attemptKey
 	grant          *wire.Grant // its payload is cleared when the attempt starts
-	payloadSize    int64       // counted in Deliverer.payloadBytes until there is a result
+	payloadSize    int64       // bytes; counted in Deliverer.payloadBytes until there is a result
 	partialPayload []byte      // non-nil while the frames of a large payload are arriving
-	// deadline is counted from the arrival of the grant. cancel is nil until the attempt starts.
-	deadline       time.Time
+	// deadline is when the attempt times out. The timeout starts when the grant arrives.
+	deadline time.Time
+	// cancel aborts the attempt. It is nil until the attempt starts.
 	cancel         context.CancelFunc
 	result         *wire.TryResult      // set once, and resent on each new stream until acknowledged
 	responseMemory *message.Reservation // memory for the response stored in result; may be nil

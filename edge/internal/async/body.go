@@ -105,10 +105,11 @@ func NewChecksumReader(chunks ChunkReader, size uint64, sum uint32) io.ReadClose
 // checksumReader verifies the checksum of a body before it returns the last chunk. A corrupt body thus
 // reaches the function as a truncated request, never as a complete one.
 type checksumReader struct {
-	errSink          *storedBody // records read errors
-	chunks           ChunkReader
-	unreadChunk      []byte
-	remainingBytes   uint64 // bytes not yet received from chunks
+	errSink        *storedBody // records read errors
+	chunks         ChunkReader
+	unreadChunk    []byte
+	remainingBytes uint64 // bytes not yet received from chunks
+	// checksum is the CRC-32C of the chunks received so far.
 	checksum         uint32
 	expectedChecksum uint32
 }
@@ -132,7 +133,7 @@ func (r *checksumReader) Read(p []byte) (int, error) {
 		}
 		r.unreadChunk = chunk
 		r.remainingBytes -= uint64(len(chunk))
-		r.checksum = crc32.Update(r.checksum, castagnoli, chunk)
+		r.checksum = crc32.Update(r.checksum, crc32cTable, chunk)
 		if r.remainingBytes == 0 && r.checksum != r.expectedChecksum {
 			r.errSink.setErr(errChecksum)
 			r.unreadChunk = nil

@@ -85,7 +85,7 @@ type Deliverer struct {
 	responseBudget    *message.Budget // memory for function responses, until the queue has stored them
 	attemptGoroutines sync.WaitGroup
 
-	acceptTimeouts        timeoutContextCache // for submissions whose response may carry the first attempt
+	acceptTimeoutContexts timeoutContextCache // for enqueue operations that may return the call's first attempt
 	mu                    sync.Mutex          // guards the fields below; never held across I/O
 	attemptCtx            context.Context     // parent of every attempt's context; set by Run
 	heldAttempts          map[attemptKey]*attempt
@@ -118,6 +118,7 @@ type connection struct {
 // New returns a Deliverer with a new incarnation ID; see Incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
+		// The suffix tells the queue that this edge can deliver calls to workers.
 		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix,
 		transport:      message.Transport{Upstream: opts.Transport},
 		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
@@ -279,6 +280,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 		Name: d.opts.EdgeName, Incarnation: d.incarnation, Address: d.opts.Address,
 		// Held tells the leader which attempts this edge still has from earlier streams.
 		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listAttempts(d.heldAttempts, d.expectedFirstAttempts),
+		// The argument true includes unchanged functions, because the leader may be new.
 		Slots: &wire.SlotReport{Functions: d.opts.Replicas.SlotReport(true)},
 	}}}
 }
@@ -343,6 +345,7 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	if capacity := d.capacityLocked(); capacity != c.sentCapacity {
 		c.sentCapacity = capacity
 		messages = append(messages, &wire.DeliverUp{
+			// MaxHeld is the number of attempts that the leader may assign to this edge at once.
 			Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: capacity}},
 		})
 	}

@@ -32,25 +32,27 @@ const testTimeout = 10 * time.Second
 // fakeQueue is a queue leader that the test controls.
 type fakeQueue struct {
 	wireconnect.UnimplementedQueueServiceHandler
-	t           *testing.T
-	url         string
-	server      *httptest.Server
-	streams     chan *fakeStream
-	submit      func(*wire.Op) (*wire.OpResult, error) // an error fails the whole RPC
+	t       *testing.T
+	url     string
+	server  *httptest.Server
+	streams chan *fakeStream
+	submit  func(*wire.Op) (*wire.OpResult, error) // an error fails the whole RPC
+	// readPayload serves a stored body by passing its chunks to the callback.
 	readPayload func(*wire.ReadPayloadRequest, func([]byte) error) error
 }
 
 // fakeStream is the leader's end of one Deliver stream, on which it assigns attempts to the edge.
 type fakeStream struct {
-	t               *testing.T
-	hello           *wire.Hello
-	fromEdge        chan *wire.DeliverUp
-	mu              sync.Mutex // serializes Send, and prevents it after the handler has returned
-	handlerReturned bool
-	conn            *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
-	disconnect      chan struct{}
-	disconnectOnce  sync.Once
-	edgeClosed      chan struct{}
+	t                   *testing.T
+	hello               *wire.Hello
+	fromEdge            chan *wire.DeliverUp
+	mu                  sync.Mutex // serializes Send, and prevents it after the handler has returned
+	handlerReturned     bool
+	conn                *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
+	disconnectRequested chan struct{}
+	disconnectOnce      sync.Once
+	// edgeClosed is closed when the edge has closed its end of the stream.
+	edgeClosed chan struct{}
 }
 
 func newFakeQueue(t *testing.T) *fakeQueue {
@@ -111,8 +113,8 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	}
 	s := &fakeStream{
 		t: q.t, hello: firstMessage.GetHello(), fromEdge: make(chan *wire.DeliverUp, 64), conn: conn,
-		disconnect: make(chan struct{}),
-		edgeClosed: make(chan struct{}),
+		disconnectRequested: make(chan struct{}),
+		edgeClosed:          make(chan struct{}),
 	}
 	q.streams <- s
 	var reader sync.WaitGroup
@@ -131,7 +133,7 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 		}
 	})
 	select {
-	case <-s.disconnect:
+	case <-s.disconnectRequested:
 	case <-ctx.Done():
 	case <-s.edgeClosed:
 	}
@@ -175,7 +177,7 @@ func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 	}
 }
 
-func (s *fakeStream) closeStream() { s.disconnectOnce.Do(func() { close(s.disconnect) }) }
+func (s *fakeStream) closeStream() { s.disconnectOnce.Do(func() { close(s.disconnectRequested) }) }
 
 func (s *fakeStream) sendAck(r *wire.TryResult, code wire.Code) {
 	s.sendMessage(&wire.DeliverDown{
@@ -227,11 +229,11 @@ func (s *fakeStream) awaitCapacity() uint32 {
 // testEdge is a Deliverer that runs against a fakeQueue.
 type testEdge struct {
 	*Deliverer
-	queue     *fakeQueue
-	replicas  *replica.Set
-	stop      context.CancelFunc
-	stopped   chan struct{}
-	recordSeq uint64
+	queue             *fakeQueue
+	replicas          *replica.Set
+	stop              context.CancelFunc
+	stopped           chan struct{}
+	lastRecordVersion uint64
 }
 
 func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdge {
@@ -280,11 +282,11 @@ func (e *testEdge) startReplica(handler http.HandlerFunc) {
 }
 
 func (e *testEdge) setReplica(address string, state wire.ReplicaState) {
-	e.recordSeq++
+	e.lastRecordVersion++
 	host, port, _ := net.SplitHostPort(address)
 	portNumber, _ := strconv.Atoi(port)
 	e.replicas.Apply(&wire.FunctionRecord{
-		Name: "f", Version: &wire.Version{Epoch: 1, Seq: e.recordSeq}, Wanted: 1,
+		Name: "f", Version: &wire.Version{Epoch: 1, Seq: e.lastRecordVersion}, Wanted: 1,
 		Replicas: []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(portNumber)}, State: state}},
 	}, &function.Specification{})
 	e.OnFunctionChanged("f")

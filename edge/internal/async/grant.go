@@ -67,6 +67,8 @@ func (d *Deliverer) acceptGrantLocked(grant *wire.Grant) {
 	case len(d.heldAttempts) >= 2*int(d.opts.MaxAttempts): // the leader is ignoring our capacity
 		d.rejectGrantLocked(notAttemptedResult(a, "the edge holds too many calls"))
 		return
+	// The request is too large. A streamed body may exceed wire.MaxPayload by the memory reserved for
+	// streaming.
 	case a.payloadSize > wire.MaxPayload+streamedBodyMemoryBytes ||
 		a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
 		d.rejectGrantLocked(noResponseResult(a, "the stored request is larger than an edge takes"))

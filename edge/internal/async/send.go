@@ -118,6 +118,7 @@ func (d *Deliverer) sendRequest(
 		return noResponseResult(a, message.DescribeError(err, attemptTimeout(grant), "DefaultAsync"))
 	}
 	lease.MarkResponded()
+	// ANSWERED means that the function responded, with any status. Answer, below, is the response to store.
 	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
 	result.Status = uint32(resp.Status)
 	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.IsSuccess(resp.Status) {
@@ -133,8 +134,9 @@ func (d *Deliverer) sendRequest(
 	return result
 }
 
-// leaseReplica leases the named replica for an attempt. If this edge does not see the replica as ready yet,
-// it waits up to maxFunctionTableLag, unless the replica is draining or gone.
+// leaseReplica reserves (leases) the named replica for an attempt, and reports whether it succeeded. If this
+// edge does not see the replica as ready yet, it waits up to maxFunctionTableLag, unless the replica is
+// draining or gone.
 func (d *Deliverer) leaseReplica(ctx context.Context, function, replicaName string) (*replica.Lease, bool) {
 	changed, stop := d.watchFunction(function)
 	defer stop()
@@ -176,6 +178,8 @@ func (d *Deliverer) OnFunctionChanged(function string) {
 	}
 }
 
+// watchFunction returns a channel that is signaled whenever the function's table entry changes, until stop is
+// called.
 func (d *Deliverer) watchFunction(function string) (changed <-chan struct{}, stop func()) {
 	c := notify.NewSignal()
 	d.mu.Lock()

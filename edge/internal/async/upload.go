@@ -36,7 +36,7 @@ const (
 	abortTimeout = 2 * time.Second
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // Uploader stores files, and calls whose body is too large for one queue operation. It submits the body in
 // parts while the caller is still sending. For a call, it then submits a wire.Accept operation that refers to
@@ -46,13 +46,13 @@ type Uploader struct {
 	Submit SubmitFunc
 	// Session returns this edge's session with the queue, which owns its uploads. It waits for one until ctx
 	// is canceled.
-	Session   func(ctx context.Context) (uint64, error)
-	partSlots chan struct{} // semaphore for the parts in flight
+	Session       func(ctx context.Context) (uint64, error)
+	edgePartSlots chan struct{} // semaphore that enforces maxPartsInFlightPerEdge
 }
 
 // NewUploader returns an Uploader.
 func NewUploader(submit SubmitFunc, session func(context.Context) (uint64, error)) *Uploader {
-	return &Uploader{Submit: submit, Session: session, partSlots: make(chan struct{}, maxPartsInFlightPerEdge)}
+	return &Uploader{Submit: submit, Session: session, edgePartSlots: make(chan struct{}, maxPartsInFlightPerEdge)}
 }
 
 // Body is a request body that is read as it arrives. SetReadTimeout limits the total time of the reads that
@@ -87,7 +87,7 @@ func (u *Uploader) Enqueue(
 			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
 		}
 	}
-	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.CallerKind, checksum: crc32.New(castagnoli)}
+	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.CallerKind, checksum: crc32.New(crc32cTable)}
 	if opts.IdempotencyKey != "" {
 		up.bodyHash = sha256.New()
 	}
@@ -123,10 +123,11 @@ func (u *Uploader) UploadFile(
 	if err != nil {
 		return 0, err
 	}
-	up := &upload{Uploader: u, id: id, isFile: true, checksum: crc32.New(castagnoli)}
+	up := &upload{Uploader: u, id: id, isFile: true, checksum: crc32.New(crc32cTable)}
 	if needsHash {
 		up.bodyHash = sha256.New()
 	}
+	// The abort runs after success too. It drops only the parts that createFile has not turned into a file.
 	defer up.abortUpload(ctx)
 	err = up.sendParts(ctx, body)
 	if refused, ok := errors.AsType[*EnqueueError](err); ok && refused.code == wire.Code_CODE_FULL {
@@ -157,8 +158,9 @@ type upload struct {
 	callerKind wire.CallerKind // selects the quota that the upload counts against
 	partCount  uint32          // parts read so far
 	bytesRead  uint64
-	checksum   hash.Hash32
-	bodyHash   hash.Hash // SHA-256 of the body; nil if not needed
+	// checksum is the CRC-32C of the bytes read so far.
+	checksum hash.Hash32
+	bodyHash hash.Hash // SHA-256 of the body; nil if not needed
 }
 
 // sendParts reads body to its end and submits it in parts. It returns once the queue has stored all parts or,
@@ -168,12 +170,12 @@ func (u *upload) sendParts(ctx context.Context, body Body) error {
 	var partGoroutines sync.WaitGroup
 	defer partGoroutines.Wait()
 	defer cancel(nil)
-	slots := make(chan struct{}, maxPartsInFlightPerUpload)
+	uploadPartSlots := make(chan struct{}, maxPartsInFlightPerUpload)
 	previousStored := make(chan struct{}) // closed when the queue has stored the previous part
 	close(previousStored)
 	for {
 		select {
-		case slots <- struct{}{}:
+		case uploadPartSlots <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -198,7 +200,7 @@ func (u *upload) sendParts(ctx context.Context, body Body) error {
 			}
 			previousStored = stored
 			partGoroutines.Go(func() {
-				defer func() { <-slots }()
+				defer func() { <-uploadPartSlots }()
 				if err := u.storePart(ctx, partNumber, data, predecessorStored); err != nil {
 					cancel(err)
 					return
@@ -268,10 +270,11 @@ func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, 
 	}
 }
 
+// submitPart submits op as soon as fewer than maxPartsInFlightPerEdge parts are in flight.
 func (u *upload) submitPart(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	select {
-	case u.partSlots <- struct{}{}:
-		defer func() { <-u.partSlots }()
+	case u.edgePartSlots <- struct{}{}:
+		defer func() { <-u.edgePartSlots }()
 		return u.Submit(ctx, op)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", queueclient.ErrNotApplied, ctx.Err())

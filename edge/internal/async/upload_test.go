@@ -98,7 +98,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		wantFingerprint := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
 		a := queue.accept
 		if !bytes.Equal(queue.stored, sent) || a.GetParts() != queue.nextPart || a.GetBodySize() != uint64(size) ||
-			a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
+			a.GetBodySum() != crc32.Checksum(sent, crc32cTable) ||
 			!bytes.Equal(a.GetId(), id[:]) || a.GetKeepResultMs() == 0 || a.GetIdempotencyKey() != "k" ||
 			!bytes.Equal(a.GetRequestHash(), wantFingerprint[:]) {
 			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(queue.stored), queue.nextPart, a)
@@ -274,7 +274,7 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 // grantWithStoredBody returns the assignment of an attempt whose body must be streamed from the queue.
 func grantWithStoredBody(t *testing.T, fence uint64, body []byte) *wire.Grant {
 	grant := newGrant(t, fence, &wire.StoredRequest{Method: "POST", Path: "/in"})
-	grant.BodySize, grant.BodySum = uint64(len(body)), crc32.Checksum(body, castagnoli)
+	grant.BodySize, grant.BodySum = uint64(len(body)), crc32.Checksum(body, crc32cTable)
 	grant.Size += grant.GetBodySize()
 	return grant
 }

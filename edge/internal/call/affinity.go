@@ -26,6 +26,7 @@ const affinityCookie = "slimfaas-replica"
 // edge prefixes that header's value with a replicaToken and tokenSeparator in responses, and removes the
 // prefix from requests.
 const (
+	// tokenLength is the length of a replicaToken, in hexadecimal digits.
 	tokenLength    = 16
 	tokenSeparator = "~"
 )
@@ -41,7 +42,7 @@ func replicaToken(f *replica.Function, r *replica.Replica) string {
 // affinity implements SlimFaas/SessionAffinity for one call. A nil affinity means that any replica will do.
 type affinity struct {
 	mode         string // "cookie", "header", or "client" for affinity by IP address
-	headerName   string
+	headerName   string // the header that carries the session ID, in mode "header"
 	replicaToken string // as sent by the caller; may be empty
 }
 

@@ -75,6 +75,7 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 		lease, ok = wake.TryAcquire(info.Function)
 	} else {
 		info.DisableRequestReuse() // parseAffinity may have edited the request's header
+		// A timeout of 0 means that leaseReplica does not wait.
 		lease, ok = sessionAffinity.leaseReplica(r.Context(), info, 0)
 	}
 	if !ok {
@@ -192,6 +193,7 @@ func (h *Handler) handleNoReplica(
 		// call open.
 		r.Header.Del("Prefer")
 		w.Header().Set("Preference-Applied", "respond-async")
+		// ExpectedUnavailable marks the unavailability as normal operation, not as a failure.
 		info.ExpectedUnavailable = true
 		h.EnqueueAsync(w, r, info)
 		return
@@ -252,8 +254,10 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 func (h *Handler) serveWithoutWake(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
+	// The nil filter excludes no replica.
 	lease, ok := info.Function.TryLeaseReplica(load.NonWaking, nil)
 	if !ok && info.Function.PausedBy() != "" {
+		// The 0 is the time spent waiting.
 		h.writeNoReplicaError(w, info, 0, replica.ErrPaused)
 		return
 	}
@@ -273,7 +277,7 @@ func (h *Handler) serveWithoutWake(
 		writeAsleepResponse(w, r, info.Function)
 		return
 	}
-	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil)
+	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil) // no session affinity
 }
 
 // forwardCall proxies the request, starting with the replica of firstLease.
@@ -315,7 +319,7 @@ func (h *Handler) forwardWithFailover(
 	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
 		return info.Function.TryLeaseReplica(loadKind, wasTried)
 	}
-	wait := func() (*replica.Lease, bool) {
+	waitForReplica := func() (*replica.Lease, bool) {
 		if loadKind != load.Sync {
 			return h.awaitFreeReplica(r.Context(), info.Function)
 		}
@@ -330,20 +334,21 @@ func (h *Handler) forwardWithFailover(
 		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), failoverTimeout-time.Since(startedAt))
 		return lease, err == nil
 	}
-	call.TryNextLease, call.WaitForLease = leaseNextReplica, wait
+	call.TryNextLease, call.WaitForLease = leaseNextReplica, waitForReplica
 	h.Forwarder.Serve(w, r, call)
 }
 
 const (
-	// nonWakingTimeout is how long a non-waking request waits for a busy replica.
-	nonWakingTimeout      = 3 * time.Second
+	// nonWakingWaitTimeout is how long a non-waking request waits for a busy replica.
+	nonWakingWaitTimeout  = 3 * time.Second
 	nonWakingPollInterval = 20 * time.Millisecond
 )
 
-// awaitFreeReplica polls until a replica can accept a non-waking request, or nonWakingTimeout expires. It
-// does not use the Waker, because requests that wait there wake the function.
+// awaitFreeReplica polls until a replica can accept a non-waking request. It gives up once no replica's TCP
+// accept backlog is full any more, or after nonWakingWaitTimeout. It does not use the Waker, because requests
+// that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for startedAt := time.Now(); f.HasFullAcceptBacklog() && time.Since(startedAt) < nonWakingTimeout &&
+	for startedAt := time.Now(); f.HasFullAcceptBacklog() && time.Since(startedAt) < nonWakingWaitTimeout &&
 		notify.Sleep(ctx, nonWakingPollInterval); {
 		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok {
 			return lease, true

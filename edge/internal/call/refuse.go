@@ -96,8 +96,10 @@ const headerAsleep = "SlimFaas-Asleep"
 // success status. All other requests get 503, so that crawlers and caches do not store this response as the
 // function's content.
 func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function) {
+	// status is the success status for an uptime monitor, or 0 for any other request.
 	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
 	title, message := "The function sleeps", " sleeps, and starts when it is called.\n"
+	// Wanted is the desired number of replicas.
 	if f.Record().GetWanted() > 0 {
 		title, message = "The function is not ready yet", " is starting.\n"
 	}

@@ -100,13 +100,13 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		asyncCalls := backlogs[row.Name]
 		row.QueuedCalls = asyncCalls.queued
 		row.DeadLetters = asyncCalls.deadLetters
-		row.OldestDueAt = unixMilliOrZero(asyncCalls.oldestDueAt)
+		row.OldestDueAtUnixMs = unixMilliOrZero(asyncCalls.oldestDueAt)
 		switch {
 		case row.State == Starting:
 			row.TypicalStartMs = c.TypicalStartTime(f).Round(100 * time.Millisecond).Milliseconds()
 		case row.State == Ready && row.IsIdle && !totalLoad.isIncomplete &&
 			totalLoad.inFlight+totalLoad.pendingRequests == 0 && row.CallsPerSecond == 0 && row.QueuedCalls == 0:
-			row.SleepsAt = unixMilliOrZero(predictSleepTime(f, totalLoad.lastActiveAt, now))
+			row.SleepsAtUnixMs = unixMilliOrZero(predictSleepTime(f, totalLoad.lastActiveAt, now))
 		}
 		snapshot.Functions = append(snapshot.Functions, row)
 		healthInput.Functions = append(healthInput.Functions,

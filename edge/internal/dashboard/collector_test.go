@@ -121,17 +121,17 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 			collector.Collect(time.Now())
 		}
 		got := collector.Collect(time.Now()).Functions[0]
-		if got.CallsPerSecond != 10 || got.ErrorsPerSecond != 5 || got.SleepsAt != 0 {
+		if got.CallsPerSecond != 10 || got.ErrorsPerSecond != 5 || got.SleepsAtUnixMs != 0 {
 			t.Errorf("while it is called: %+v", got)
 		}
 		var lastSleepsAt int64
 		for range 10 {
 			time.Sleep(time.Second)
 			got = collector.Collect(time.Now()).Functions[0]
-			if lastSleepsAt != 0 && got.SleepsAt != lastSleepsAt {
-				t.Errorf("the time of its sleep moves from %d to %d", lastSleepsAt, got.SleepsAt)
+			if lastSleepsAt != 0 && got.SleepsAtUnixMs != lastSleepsAt {
+				t.Errorf("the time of its sleep moves from %d to %d", lastSleepsAt, got.SleepsAtUnixMs)
 			}
-			lastSleepsAt = got.SleepsAt
+			lastSleepsAt = got.SleepsAtUnixMs
 		}
 		if timeUntilSleep := time.Until(time.UnixMilli(lastSleepsAt)); got.CallsPerSecond != 0 ||
 			timeUntilSleep < 18*time.Second || timeUntilSleep > 21*time.Second {
@@ -175,7 +175,7 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 		leader.Store("queue-1")
 		for range 3 {
 			if snapshot := nextSnapshot(); snapshot.System.QueueLeader != "queue-1" || snapshot.Functions[0].QueuedCalls != 5 ||
-				snapshot.Functions[0].DeadLetters != 7 || snapshot.Functions[0].OldestDueAt != startedAt.UnixMilli() {
+				snapshot.Functions[0].DeadLetters != 7 || snapshot.Functions[0].OldestDueAtUnixMs != startedAt.UnixMilli() {
 				t.Errorf("with a leader: %+v", snapshot)
 			}
 		}
@@ -191,19 +191,21 @@ type fakePeer struct {
 	publish       func(*wire.LoadReport)
 }
 
-func (snapshot *fakePeer) publishReport(full bool, inFlight uint32, ended uint64) {
-	snapshot.sequence++
-	snapshot.finishedCalls += ended
-	m := &wire.LoadReport{Edge: snapshot.name, Incarnation: snapshot.name, Sequence: snapshot.sequence, Full: full,
+// publishReport publishes the load of function "f", half of whose finished calls have failed. A full report
+// covers all functions, and not only those that have changed.
+func (p *fakePeer) publishReport(isFullReport bool, inFlight uint32, newlyFinishedCalls uint64) {
+	p.sequence++
+	p.finishedCalls += newlyFinishedCalls
+	m := &wire.LoadReport{Edge: p.name, Incarnation: p.name, Sequence: p.sequence, Full: isFullReport,
 		Functions: []*wire.FunctionLoad{{
-			Function: "f", InFlight: inFlight, ActiveBefore: snapshot.finishedCalls > 0, Ended: snapshot.finishedCalls,
-			Failed:   snapshot.finishedCalls / 2,
-			ReadAtUs: uint64(time.Since(snapshot.startedAt).Microseconds()),
+			Function: "f", InFlight: inFlight, ActiveBefore: p.finishedCalls > 0, Ended: p.finishedCalls,
+			Failed:   p.finishedCalls / 2,
+			ReadAtUs: uint64(time.Since(p.startedAt).Microseconds()),
 		}}}
-	if full {
+	if isFullReport {
 		m.Parts = 1
 	}
-	snapshot.publish(m)
+	p.publish(m)
 }
 
 func TestLoadIsSummedAcrossEdges(t *testing.T) {
@@ -230,7 +232,8 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 			t.Fatalf("%d subscriptions and %d load requests, want 1 of each", subscriptions, loadRequests)
 		}
 		peer1.publishReport(true, 1, 0)
-		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 1 || f.SleepsAt != 0 || f.CallsPerSecond != 0 {
+		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 1 || f.SleepsAtUnixMs != 0 ||
+			f.CallsPerSecond != 0 {
 			t.Errorf("with a report from one of two edges: %+v", f)
 		}
 		for range 5 {
@@ -239,7 +242,7 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 3 || f.CallsPerSecond != 14 ||
-			f.ErrorsPerSecond != 7 || f.SleepsAt != 0 {
+			f.ErrorsPerSecond != 7 || f.SleepsAtUnixMs != 0 {
 			t.Errorf("with both: %+v", f)
 		}
 		peer1.publishReport(false, 0, 0)
@@ -248,7 +251,7 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 		idleSince := time.Now()
 		time.Sleep(5 * time.Second)
 		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 0 || f.CallsPerSecond != 0 ||
-			f.SleepsAt != idleSince.Add(30*time.Second).Round(time.Second).UnixMilli() {
+			f.SleepsAtUnixMs != idleSince.Add(30*time.Second).Round(time.Second).UnixMilli() {
 			t.Errorf("after 5 s without calls: %+v, idle since %v", f, idleSince)
 		}
 		// A function that is absent from a full report has no load on that edge.

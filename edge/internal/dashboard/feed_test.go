@@ -48,25 +48,25 @@ func (f *feedFixture) setFunctions(all ...dashboard.FunctionRow) { f.functions.S
 
 // viewer collects the messages of a feed. It blocks after the first one until unblock is closed.
 type viewer struct {
-	messages chan []byte
-	unblock  chan struct{}
-	cancel   context.CancelFunc
-	result   chan error
+	messages     chan []byte
+	unblock      chan struct{}
+	cancel       context.CancelFunc
+	subscribeErr chan error
 }
 
 func (f *feedFixture) addViewer(t *testing.T) *viewer {
 	ctx, cancel := context.WithCancel(t.Context())
 	v := &viewer{
-		messages: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, result: make(chan error, 1),
+		messages: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, subscribeErr: make(chan error, 1),
 	}
 	close(v.unblock)
-	f.follow(ctx, v)
+	f.startSubscription(ctx, v)
 	return v
 }
 
-func (f *feedFixture) follow(ctx context.Context, v *viewer) {
+func (f *feedFixture) startSubscription(ctx context.Context, v *viewer) {
 	go func() {
-		v.result <- f.feed.Subscribe(ctx, func(message []byte) error {
+		v.subscribeErr <- f.feed.Subscribe(ctx, func(message []byte) error {
 			v.messages <- message
 			<-v.unblock
 			return nil
@@ -139,7 +139,7 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 			t.Errorf("%d messages in 2 s of changes", n)
 		}
 		v.cancel()
-		if err := <-v.result; !errors.Is(err, context.Canceled) {
+		if err := <-v.subscribeErr; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)
@@ -169,8 +169,8 @@ func TestAllViewersGetTheSameBytes(t *testing.T) {
 
 func TestASlowViewerGetsTheNewestState(t *testing.T) {
 	runWithFeed(t, func(t *testing.T, fixture *feedFixture) {
-		slow := &viewer{messages: make(chan []byte, 1000), unblock: make(chan struct{}), result: make(chan error, 1)}
-		fixture.follow(t.Context(), slow)
+		slow := &viewer{messages: make(chan []byte, 1000), unblock: make(chan struct{}), subscribeErr: make(chan error, 1)}
+		fixture.startSubscription(t.Context(), slow)
 		synctest.Wait()
 		for i := range 100 {
 			fixture.setFunctions(dashboard.FunctionRow{Name: "a", ReadyReplicas: int32(i)})
@@ -197,7 +197,7 @@ func TestNewViewerGetsNoStaleSnapshot(t *testing.T) {
 		first := fixture.addViewer(t)
 		synctest.Wait()
 		first.cancel()
-		<-first.result
+		<-first.subscribeErr
 		fixture.setFunctions(dashboard.FunctionRow{Name: "new"})
 		if got := fixture.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) ||
 			strings.Contains(got[0], `"Name":"a"`) {

@@ -20,7 +20,8 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 		FunctionTableNotSynced: !system.FunctionTableSynced,
 		NoQueueLeader:          system.QueuePollIsRecent && system.QueueLeader == "",
 		NoLeadingScaler:        system.ScalerLeader == "" && now.Sub(c.StartedAt) > scalerDiscoveryTimeout,
-		UnwatchedFunctions:     queueStats.GetUnwatched(),
+		// These functions have waiting calls, but their namespace is not one that the scaler watches.
+		UnwatchedFunctions: queueStats.GetUnwatched(),
 	}
 	for _, m := range queueStats.GetMembers() {
 		input.QueueNodes = append(input.QueueNodes, health.Node{
@@ -28,6 +29,7 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
+	// FullDataStore is set only if the store behind /data has run out of space.
 	if store := queueStats.GetFullDataStore(); store != nil {
 		input.FullStore = &health.FullStore{
 			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), RefusesWrites: store.GetRefusing(),

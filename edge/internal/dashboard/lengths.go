@@ -20,7 +20,7 @@ type QueueLengthReader struct {
 	lock            chan struct{} // a cancellable mutex for the fields below
 
 	lastRequestedAt time.Time         // when the last request started
-	lastLengths     map[string]uint64 // its result, or nil if it failed
+	lastLengths     map[string]uint64 // result of the last request, or nil if it failed
 }
 
 // NewQueueLengthReader returns a QueueLengthReader that queries the queue with fetchQueueStats.

@@ -26,15 +26,15 @@ type peerLoads struct {
 
 // peerEdge is the known load of one other edge.
 type peerEdge struct {
-	lastSequence    uint64 // of its last report
-	partsReceived   uint32 // of the full report that is currently arriving
+	lastSequence    uint64 // sequence number of the edge's latest report
+	partsReceived   uint32 // number of parts received of the full report that is arriving
 	hasFullReport   bool   // a full report has arrived, so absent functions have no load
 	loadsByFunction map[string]*reportedLoad
 }
 
 // reportedLoad is the load of one function on one other edge.
 type reportedLoad struct {
-	sequence   uint64 // of the report that it came from
+	sequence   uint64 // sequence number of the report that load came from
 	receivedAt time.Time
 	load       *wire.FunctionLoad
 	callCounts counterHistory
@@ -155,13 +155,16 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 // lacksFullReport reports whether any of the given edges has not sent a full report yet.
 func (p *peerLoads) lacksFullReport(edgeIDs []string) bool {
 	var total loadTotal
+	// Only the completeness matters here, so the time and the function name are left empty.
 	p.addLoadTo(&total, time.Time{}, edgeIDs, "")
 	return total.isIncomplete
 }
 
 const (
-	// maxPeers limits the number of tracked edges. Activity older than maxActivityAge is ignored.
-	maxPeers       = 1024
+	// maxPeers limits the number of tracked edges.
+	maxPeers = 1024
+	// maxActivityAge is the longest reported idle time that is used. A longer one could overflow a
+	// time.Duration.
 	maxActivityAge = 365 * 24 * time.Hour
 )
 
@@ -174,6 +177,8 @@ type counterSample struct {
 // counterHistory holds the most recent samples, oldest first.
 type counterHistory []counterSample
 
+// add appends a sample and drops those that are outside the rate window. If samples arrive faster than
+// sampleInterval, it replaces the newest one instead.
 func (c *counterHistory) add(sample counterSample) {
 	samples := *c
 	n := len(samples)

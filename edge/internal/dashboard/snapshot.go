@@ -22,8 +22,9 @@ const (
 
 // FunctionRow is one row of the dashboard's table.
 type FunctionRow struct {
-	Name   string `json:"Name"`
-	State  State  `json:"State"`
+	Name  string `json:"Name"`
+	State State  `json:"State"`
+	// Reason explains to a user why the function is in this state.
 	Reason string `json:"Why"`
 	// Paused is true while an operator has forced the function to zero replicas. State is then Asleep or
 	// Draining.
@@ -34,9 +35,9 @@ type FunctionRow struct {
 	// healthy.
 	IssueKind health.Kind `json:"Trouble,omitempty"`
 	IssueText string      `json:"TroubleText,omitempty"`
-	// SleepsAt is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
+	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
-	SleepsAt int64 `json:"SleepsAt,omitempty"`
+	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
 	// TypicalStartMs is the usual cold start time. It is set only while the function starts, and only if this
 	// edge has seen a start before.
 	TypicalStartMs int64 `json:"Takes,omitempty"`
@@ -52,9 +53,9 @@ type FunctionRow struct {
 	ErrorsPerSecond float64 `json:"Errors,omitempty"`
 	// QueuedCalls counts the async calls that wait for their first attempt or for a retry.
 	QueuedCalls uint64 `json:"Queued,omitempty"`
-	// OldestDueAt is when the oldest deliverable async call began to wait, in Unix milliseconds, or 0 if
+	// OldestDueAtUnixMs is when the oldest deliverable async call began to wait, in Unix milliseconds, or 0 if
 	// there is none.
-	OldestDueAt int64 `json:"WaitsSince,omitempty"`
+	OldestDueAtUnixMs int64 `json:"WaitsSince,omitempty"`
 	// DeadLetters counts the async calls that failed permanently.
 	DeadLetters uint64 `json:"Dead,omitempty"`
 }

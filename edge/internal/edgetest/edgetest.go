@@ -33,11 +33,11 @@ type Edge struct {
 	Addr      string // host:port of the public listener
 	Functions *replica.Set
 	Record    *wire.FunctionRecord // the function table's entry for "app"
-	Loads     *load.Tracker
-	Requests  *counters.Requests
-	Server    *serve.Server
-	Loops     *eventloop.Loops // nil without the fast path, and on systems other than Linux
-	Stop      func()           // shuts the edge down gracefully, and waits for it
+	Loads/*→LoadTracker*/ *load.Tracker
+	RequestCounters *counters.Requests
+	Server          *serve.Server
+	Loops           *eventloop.Loops // nil without the fast path, and on systems other than Linux
+	Stop            func()           // shuts the edge down gracefully, and waits for it
 }
 
 // Config holds the options of a test edge. The zero value serves all requests with net/http.
@@ -58,7 +58,7 @@ type Config struct {
 func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	e := &Edge{Loads: load.NewTracker(), Requests: &counters.Requests{}}
+	e := &Edge{Loads: load.NewTracker(), RequestCounters: &counters.Requests{}}
 	e.Functions = replica.NewSet(e.Loads)
 	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
@@ -74,7 +74,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		AccessRules: access.Rules{
 			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
 			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
-		}, RequestCounters: e.Requests,
+		}, RequestCounters: e.RequestCounters,
 	}
 	if config.ConfigureAPI != nil {
 		config.ConfigureAPI(&apiOptions)
@@ -84,8 +84,9 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		Waker: waker, Forwarder: proxy.New(pool, log), UpgradeSlots: quota.NewPool("upgraded connections", 10, quotaRule),
 	}
 	api.HandleSync(callHandler.Serve)
-	api.HandleHealth(func() error { return nil }, nil)
+	api.HandleHealth(func() error { return nil }, nil) // always ready, and no /metrics route
 	serverOptions := serve.Options{
+		// Plain enables the fast path.
 		Name: "public", Handler: api.PublicHandler(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
 	}
 	if config.FastPath {
@@ -94,6 +95,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		})
 	}
 	if e.Loops != nil {
+		// Parking names the event loops that take over idle connections.
 		serverOptions.Parking = e.Loops
 	}
 	if config.ConfigureServer != nil {

@@ -15,7 +15,7 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 	for _, c := range []struct {
 		name                                string
 		forwardCredentials, singleNamespace bool
-		wantReceived                        map[string]bool // each subscriber's name, followed by the credentials it gets
+		wantReceived                        map[string]bool // keys are "<subscriber> <credentials that it gets, if any>"
 	}{
 		{"two namespaces: credentials are removed", false, false, map[string]bool{"near ": true, "far ": true}},
 		{"publisher asks to forward credentials", true, false, map[string]bool{"near secret": true, "far secret": true}},

@@ -25,7 +25,7 @@ type delivery struct {
 	retryPolicy      retryPolicy
 	callSlots        chan struct{} // semaphore that limits the event's concurrent calls
 	request          *wire.StoredRequest
-	stripCredentials bool // do not forward the publisher's credentials
+	stripCredentials bool // omit the Authorization and Cookie headers of the caller that published the event
 	isPublicEvent    bool // workers that connected without credentials may get the event
 	result           *wire.EventResult
 }
@@ -121,6 +121,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	startedAt := time.Now()
 	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(),
 		d.workerHeaders(lease.Replica))
+	// The worker connected without credentials and the event is private, so the event was not passed on.
 	if lease.IsWorker() && resp.Status == message.StatusEventWithheld {
 		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
 		return false
@@ -128,6 +129,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	// The status is 0 if there was no response.
 	d.fn.Calls.Record(counters.Event, counters.StatusClassOf(resp.Status), time.Since(startedAt))
 	if !errors.Is(ctx.Err(), context.Canceled) {
+		// Outcomes feeds the health checks, so a canceled call is left out.
 		d.fn.Outcomes.Record(resp.Status)
 	}
 	if err == nil {

@@ -77,7 +77,7 @@ func (p *Publisher) startShare(id string) {
 	if !ok {
 		return
 	}
-	ctx, untrack, ok := p.trackEvent(context.Background())
+	ctx, untrack, ok := p.registerEvent(context.Background())
 	decrementRunning := func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -90,12 +90,12 @@ func (p *Publisher) startShare(id string) {
 	go func() {
 		defer untrack()
 		defer decrementRunning()
-		p.runShare(ctx, o)
+		p.deliverShare(ctx, o)
 	}()
 }
 
-// runShare makes the calls of a share and reports each result to the origin.
-func (p *Publisher) runShare(ctx context.Context, o shareOffer) {
+// deliverShare makes the calls of a share and reports each result to the origin.
+func (p *Publisher) deliverShare(ctx context.Context, o shareOffer) {
 	slots := make(chan struct{}, max(1, p.opts.MaxConcurrentCalls))
 	results := make(chan *wire.EventResult, maxResultsPerReply)
 	var callGoroutines sync.WaitGroup

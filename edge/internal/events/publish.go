@@ -33,8 +33,8 @@ type Options struct {
 	Transport upstream.Transport
 	// Wake wakes a function. It returns when a replica can be called, or with an error after timeout.
 	Wake func(ctx context.Context, f *replica.Function, timeout time.Duration) error
-	// MaxConcurrentCalls limits the concurrent calls that this edge makes for one event or one share. A delivery
-	// that is waiting to retry does not count.
+	// MaxConcurrentCalls limits the concurrent calls that this edge makes for one event, or for one share of
+	// another edge's event. A delivery that is waiting to retry does not count.
 	MaxConcurrentCalls int
 	// Bus and Roster, which lists the other edges, are needed to share large events. Without a Bus, this edge
 	// makes all calls.
@@ -54,7 +54,8 @@ type Publisher struct {
 	delegationCounts struct{ completed, declined, timedOut atomic.Uint64 }
 	eventCounts      struct{ delivered, failed, noRecipients atomic.Uint64 }
 
-	mu                  sync.Mutex // guards the fields below
+	mu sync.Mutex // guards the fields below
+	// cancelByEventNumber holds the cancel function of each running event or share, under a serial number.
 	cancelByEventNumber map[uint64]context.CancelFunc
 	lastEventNumber     uint64
 	closed              bool
@@ -101,7 +102,7 @@ func (p *Publisher) Publish(
 		onDone()
 		return nil, false, nil
 	}
-	ctx, untrack, ok := p.trackEvent(ctx)
+	ctx, untrack, ok := p.registerEvent(ctx)
 	if !ok {
 		onDone()
 		return nil, true, errClosed
@@ -115,9 +116,9 @@ func (p *Publisher) Publish(
 	return results, true, nil
 }
 
-// trackEvent registers a running event or share. The returned context outlives ctx but not the Publisher, and
+// registerEvent registers a running event or share. The returned context outlives ctx but not the Publisher, and
 // Close waits until the returned function is called. The last result is false if the Publisher is closed.
-func (p *Publisher) trackEvent(ctx context.Context) (context.Context, func(), bool) {
+func (p *Publisher) registerEvent(ctx context.Context) (context.Context, func(), bool) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -24,10 +24,11 @@ import (
 
 // fixture is a Publisher whose subscribers are test servers.
 type fixture struct {
-	t           *testing.T
-	functions   *replica.Set
-	publisher   *Publisher
-	recordSeq   uint64
+	t                 *testing.T
+	functions         *replica.Set
+	publisher         *Publisher
+	lastRecordVersion uint64
+	// onDoneCount counts the calls of the onDone callback that mustPublish passes to Publish.
 	onDoneCount atomic.Int32
 }
 
@@ -50,9 +51,9 @@ func newFixture(t *testing.T, concurrency int) *fixture {
 // addFunction adds a function with one replica per handler. A nil handler stands for a replica that is still
 // starting.
 func (f *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
-	f.recordSeq++
+	f.lastRecordVersion++
 	record := &wire.FunctionRecord{
-		Name: name, Version: &wire.Version{Epoch: 1, Seq: f.recordSeq}, Wanted: int32(len(replicas)),
+		Name: name, Version: &wire.Version{Epoch: 1, Seq: f.lastRecordVersion}, Wanted: int32(len(replicas)),
 	}
 	for i, handler := range replicas {
 		state := wire.ReplicaState_REPLICA_STATE_READY
@@ -75,9 +76,11 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(portNumber)}, State: state, Instance: "1"}
 }
 
-func (f *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
+// mustPublish publishes an event. It returns the channel for the report, and whether the event has a
+// subscriber that the caller may reach.
+func (f *fixture) mustPublish(event string, callerIsInternal bool) (<-chan []*wire.EventResult, bool) {
 	f.t.Helper()
-	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{IsInternal: internal}, false,
+	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{IsInternal: callerIsInternal}, false,
 		&wire.StoredRequest{
 			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
 		}, func() { f.onDoneCount.Add(1) })

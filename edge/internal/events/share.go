@@ -41,7 +41,7 @@ type Bus interface {
 
 // share is a subset of an event's calls that is offered to another edge, together with the offer message.
 type share struct {
-	helperIncarnation string // incarnation of that edge
+	helperIncarnation string // the helper's ID, which changes when it restarts
 	calls             []*delivery
 	offer             *wire.EventShare
 }
@@ -57,10 +57,10 @@ func planShares(
 		return calls, nil
 	}
 	edgeCount := len(helpers) + 1
-	boundary := func(i int) int { return i * len(calls) / edgeCount }
-	local = calls[:boundary(1):boundary(1)]
+	startOfPortion := func(i int) int { return i * len(calls) / edgeCount }
+	local = calls[:startOfPortion(1):startOfPortion(1)]
 	for i, helper := range helpers {
-		unassigned := [][]*delivery{calls[boundary(i+1):boundary(i+2)]}
+		unassigned := [][]*delivery{calls[startOfPortion(i+1):startOfPortion(i+2)]}
 		for len(unassigned) > 0 {
 			part := unassigned[0]
 			unassigned = unassigned[1:]
@@ -138,6 +138,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 	}
 	defer stop()
 
+	// pending holds the calls without a result, by function name and replica name.
 	pending := make(map[[2]string]*delivery, len(s.calls))
 	for _, d := range s.calls {
 		pending[[2]string{d.functionName, d.replicaName}] = d
@@ -183,6 +184,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 				continue
 			}
 			delete(pending, key)
+			// The helper made no attempt, for example because it does not know the replica.
 			if r.GetTries() == 0 {
 				undelivered = append(undelivered, d)
 				continue
@@ -197,6 +199,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 	return undelivered
 }
 
+// errRefused means that a helper declined an offer, because it is at capacity or shutting down.
 var errRefused = errors.New("refused")
 
 // reclaimShare counts a share that its helper did not accept, and returns all its calls.
