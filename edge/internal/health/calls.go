@@ -12,7 +12,8 @@ const (
 	// RateWindow is the period over which the failure rate is computed for a busy function, one that finishes
 	// more than busyCallCount calls in this period. The last RecentCallCount calls of such a function cover
 	// only an instant, so a rate based on them would raise and clear the issue in quick succession.
-	RateWindow    = 4 * time.Second
+	RateWindow = 4 * time.Second
+	// busyCallCount is the number of calls per RateWindow above which a function counts as busy.
 	busyCallCount = 2 * RecentCallCount
 	// The issue about failing calls is cleared failureExpiry after the last failure. It is cleared sooner,
 	// after recoveryDelay, if the function has restarted or recoverySuccessCount calls have succeeded since
@@ -35,8 +36,8 @@ type RecentCalls struct {
 	Latest                           []Call
 	FinishedInWindow, FailedInWindow uint64 // counts of calls within the last RateWindow
 
-	LastAttemptAt       time.Time     // when the last attempt of an async call ended
-	SlowAttemptDuration time.Duration // decaying maximum of the duration of successful attempts
+	LastAttemptAt                                             time.Time // when the last attempt of an async call ended
+	SlowAttemptDuration/*→PeakAttemptDuration*/ time.Duration // longest recent successful attempt; decays over time
 }
 
 // Add merges the calls of another edge into c.

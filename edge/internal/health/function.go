@@ -29,6 +29,7 @@ type Function struct {
 
 	StartingSince    time.Time     // the function should be awake, but no replica is ready
 	TypicalStartTime time.Duration // 0 if no start has been seen
+	// ReadySince is the time since which at least one replica has been ready.
 	ReadySince       time.Time
 	StartWasObserved bool // if false, the function may have been ready long before ReadySince
 
@@ -38,13 +39,16 @@ type Function struct {
 	OldestAsyncDueAt  time.Time // when the oldest deliverable async call began to wait
 	RunningAsyncCalls uint64    // async calls in progress
 	AwaitingCallback  uint64    // async calls whose result the function has yet to report
-	DeadLetters       uint64
+	DeadLetters       uint64    // async calls that failed permanently and are still stored
 }
 
+// functionChecks are the checks that run for every function. Each returns an issue, and whether the function
+// has that issue now.
 var functionChecks = []func(*Function, time.Time) (Issue, bool){
 	checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters,
 }
 
+// logsHint returns a remedy that points the operator to the function's logs.
 func (f *Function) logsHint() string {
 	return fmt.Sprintf("`slimfaas logs %s` shows what the function has printed.", f.Name)
 }

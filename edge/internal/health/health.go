@@ -66,6 +66,8 @@ type Issue struct {
 // Input is the observed state that Find examines. Unknown values are left zero, and the zero Input is
 // healthy.
 type Input struct {
+	// Each of these is true if the edge lacks something that it depends on: the scaler's list of functions
+	// and replicas (the function table), a leader among the queue nodes, or a leader among the scalers.
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler bool
 
 	QueueNodes         []Node
@@ -94,6 +96,7 @@ func Find(input Input, now time.Time) []Issue {
 	return issues
 }
 
+// sortRank returns the issue's sort key. More severe issues have lower ranks.
 func (issue Issue) sortRank() int {
 	if issue.Severity == Critical {
 		return slices.Index(KindsBySeverity, issue.Kind)

@@ -23,8 +23,8 @@ func callsFinishedAgo(seconds time.Duration, pattern string, others ...RecentCal
 	return c
 }
 
-// wantIssue checks that there is exactly one issue, whose severity, text and reason contain want. If want is
-// empty, there must be none.
+// wantIssue checks that input yields exactly one issue, and that its "severity: text reason" contains want.
+// If want is empty, there must be no issue.
 func wantIssue(t *testing.T, name string, input Input, want string) {
 	t.Helper()
 	issues := Summarize(Find(input, now))

@@ -31,6 +31,7 @@ type LateSchedule struct {
 	LastFailure   string // why the last run failed; empty if no failed run is known
 }
 
+// findMissingComponents reports a missing function table, queue leader or leading scaler.
 func findMissingComponents(input Input) (issues []Issue) {
 	if input.FunctionTableNotSynced {
 		issues = append(issues, Issue{
@@ -82,6 +83,8 @@ func findDownNodes(nodes []Node) []Issue {
 	return []Issue{issue}
 }
 
+// findFailingSchedules reports the jobs with a schedule whose last run failed, or that is long overdue with
+// no run in progress.
 func findFailingSchedules(schedules []LateSchedule) (issues []Issue) {
 	reportedJobs := map[string]bool{}
 	for _, s := range schedules {

@@ -49,14 +49,14 @@ func usesLoopbackHost(r *http.Request) bool {
 		r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == ""
 }
 
-// publicAddress is the address at which users reach a function, as far as the edge knows.
+// publicAddressOf is the address at which users reach a function, as far as the edge knows.
 type publicAddress struct {
 	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
 	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host
 	TLS  bool   `json:"TLS,omitempty"`  // the port serves HTTPS
 }
 
-func (a *API) publicAddress(f *replica.Function) publicAddress {
+func (a *API) publicAddressOf(f *replica.Function) publicAddress {
 	address := publicAddress{Port: a.PublishedPorts[a.PublicPort], TLS: a.PublicTLS}
 	hosts := f.Spec().Hosts
 	if i := slices.IndexFunc(hosts, func(host string) bool { return !strings.HasPrefix(host, "*") }); i >= 0 {

@@ -19,7 +19,10 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 	if !a.FunctionTableSynced() || a.LoadShedder.IsShedding() {
 		return nil
 	}
+	// The event loop serves only the public listener, so onInternalListener is false.
 	r = a.beginRequest(w, r, info, false)
+	// resolveRequest returns nil if it has responded, and a different writer for a CORS preflight request.
+	// The event loop can handle neither.
 	if a.resolveRequest(&info.writer, r, info) != &info.writer {
 		return nil
 	}
@@ -50,7 +53,7 @@ func (a *API) AdmitCachedCall(w http.ResponseWriter, r *http.Request, info *Requ
 // parses the next request again instead of passing this one to AdmitCachedCall.
 func (info *RequestInfo) DisableRequestReuse() { info.isReusable = false }
 
-// EndAdmittedCall counts and logs an admitted request whose response the event loop has sent.
+// EndAdmittedCall counts and logs an admitted request whose response the event loop has sent completely.
 func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status, bodyBytes int) {
 	info.writer.Status, info.writer.BodyBytes = status, int64(bodyBytes)
 	a.endRequest(r, info, true)

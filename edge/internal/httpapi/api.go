@@ -107,13 +107,14 @@ type Handler func(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 // API dispatches requests. Set all handlers before the first request.
 type API struct {
 	Options
+	// handlers is indexed by route.Family, of which route.Home is the last.
 	handlers             [route.Home + 1]Handler
 	bodyLimits           map[route.Family]message.Limit // for families with their own body limit
 	startedAt            time.Time
 	functionTableWaiters atomic.Int64     // number of requests blocked in awaitFunctionTable
 	jobRunWaiters        atomic.Int64     // number of requests blocked in awaitJobRunAddress
 	dashboard            *DashboardRoutes // nil if the dashboard is disabled
-	dataIsPublic         bool
+	dataIsPublic         bool             // external callers may use the /data routes
 
 	proxyWarner untrustedProxyWarner
 }

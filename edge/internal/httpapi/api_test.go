@@ -30,21 +30,28 @@ import (
 
 const (
 	externalPeer  = "203.0.113.5:4000"
-	internalPeer  = "10.0.0.1:4000" // the address of a replica
-	proxyPeer     = "192.0.2.1:4000"
+	internalPeer  = "10.0.0.1:4000"  // the address of a replica
+	proxyPeer     = "192.0.2.1:4000" // the address of a trusted proxy
 	loopbackPeer  = "127.0.0.1:4000"
 	untrustedPeer = "10.0.0.9:4000" // the address of an untrusted function's replica
 )
 
 // fixture is an API with a few functions and stub handlers that record their calls.
 type fixture struct {
-	api                 *httpapi.API
-	functions           *replica.Set
+	api       *httpapi.API
+	functions *replica.Set
+	// functionTableSynced is what the API's FunctionTableSynced returns. It also decides whether /ready
+	// succeeds.
 	functionTableSynced bool
 	wokenFunctions      []string
 	syncCalls           []string // function and path of each sync call
 }
 
+// newFixture returns an API with these functions:
+//   - fibonacci is public, has some private paths, and has a ready replica at internalPeer.
+//   - secret is private and has no replicas.
+//   - shady is untrusted and has a replica at untrustedPeer.
+//   - my.dotted has a dot in its name, which is not a namespace separator.
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	fx := &fixture{functions: replica.NewSet(load.NewTracker()), functionTableSynced: true}

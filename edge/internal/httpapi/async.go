@@ -56,7 +56,8 @@ type AsyncRoutes struct {
 	// SubmissionBudget limits the number and memory of the calls that are being submitted at one time.
 	// UploadBudget limits how many of them may have a streamed body.
 	SubmissionBudget, UploadBudget *message.Budget
-	MaxBodyBytes                   int64
+	// MaxBodyBytes is the largest request body that an async call may have.
+	MaxBodyBytes int64
 	// MaxKeylessDelay is the maximum SlimFaas-Delay for an external caller without an API key, if keys are
 	// configured. Zero means the same limit as for other callers.
 	MaxKeylessDelay    time.Duration
@@ -85,7 +86,9 @@ func (l *throttledLog) warn(log *slog.Logger, text string, err error) {
 // EnqueueError is the error for a call whose acceptance the queue did not confirm.
 type EnqueueError interface {
 	error
+	// ID returns the ID that was assigned to the call.
 	ID() string
+	// Code returns the class of the failure, such as a full or unavailable queue.
 	Code() wire.Code
 	// OutcomeUnknown reports whether the call was sent to the queue and may have been committed.
 	OutcomeUnknown() bool
@@ -259,6 +262,7 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	result, err := a.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
+		// The route's parameters after the function's name are the call's ID and its status.
 		Id: id[:], Function: info.Function.Name(), Success: strings.EqualFold(info.Params[1], "success"),
 	}}})
 	if err != nil {

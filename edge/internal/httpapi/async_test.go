@@ -27,6 +27,7 @@ import (
 // maxAsyncBody is the body limit of these tests, in bytes.
 const maxAsyncBody = 3 << 20
 
+// callID is the ID that the fake queue gives to every call.
 const callID = "01990000-0000-7000-8000-00000000abcd"
 
 // fakeEnqueueError implements httpapi.EnqueueError.
@@ -49,18 +50,18 @@ type asyncFixture struct {
 	enqueueErr        error
 	onEnqueue         func() // if set, runs inside Enqueue and EnqueueStreamed
 	submittedOps      []*wire.Op
-	opResult          *wire.OpResult
+	submitOpResult    *wire.OpResult
 	submitOpErr       error
 	lastGetCall       *wire.GetCallRequest
-	storedCall        *wire.Call
+	storedCall        *wire.Call // returned by GetCall and GetResult
 	getCallErr        error
-	storedResponse    *wire.StoredAnswer
-	streamedBytes     int64 // bytes of the last large body
+	storedResponse    *wire.StoredAnswer // the function's response, returned by GetResult
+	streamedBytes     int64              // bytes of the last large body
 }
 
 func newAsyncFixture(t *testing.T) *asyncFixture {
 	t.Helper()
-	fx := &asyncFixture{fixture: newFixture(t), opResult: &wire.OpResult{Code: wire.Code_CODE_OK}}
+	fx := &asyncFixture{fixture: newFixture(t), submitOpResult: &wire.OpResult{Code: wire.Code_CODE_OK}}
 	fx.api.MaxBodyBytes = 10 << 20
 	fx.api.HandleAsync(httpapi.AsyncRoutes{
 		MaxKeylessDelay: time.Hour,
@@ -98,7 +99,7 @@ func newAsyncFixture(t *testing.T) *asyncFixture {
 		},
 		SubmitOp: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 			fx.submittedOps = append(fx.submittedOps, op)
-			return fx.opResult, fx.submitOpErr
+			return fx.submitOpResult, fx.submitOpErr
 		},
 		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
 			fx.lastGetCall = r
@@ -288,7 +289,7 @@ func TestCancel(t *testing.T) {
 	for code, status := range map[wire.Code]int{
 		wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500,
 	} {
-		fx.opResult = &wire.OpResult{Code: code}
+		fx.submitOpResult = &wire.OpResult{Code: code}
 		wantProblem(t, code.String(), cancel(externalPeer), status)
 	}
 	fx.submitOpErr = errors.New("gone")
@@ -478,12 +479,12 @@ func TestCallback(t *testing.T) {
 		}
 	}
 	for _, code := range []wire.Code{wire.Code_CODE_NOT_FOUND, wire.Code_CODE_STALE, wire.Code_CODE_CONFLICT} {
-		fx.opResult = &wire.OpResult{Code: code}
+		fx.submitOpResult = &wire.OpResult{Code: code}
 		if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"); w.Code != 200 {
 			t.Errorf("%v: %d", code, w.Code)
 		}
 	}
-	fx.opResult = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
+	fx.submitOpResult = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
 	wantProblem(t, "queue refuses", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)
 	fx.submitOpErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)

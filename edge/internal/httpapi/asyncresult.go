@@ -95,6 +95,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 	case call.GetFinishedUnixMs() == 0:
 		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not ended yet: it is "+
 			callview.States[call.GetState()]+". GET /async-calls/"+id.String()+"?wait=60s answers when it has."))
+	// The Answer field holds the function's response as an encoded wire.StoredAnswer.
 	case len(response.GetAnswer()) == 0:
 		writeNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, "+
 			"the time it asked for is over, or the function never answered.")

@@ -50,12 +50,15 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *RequestInf
 			w.Header().Set("Content-Security-Policy", sandboxPolicy)
 		}
 		if requestRoute.RoutedByHost {
+			// A function's annotations can turn some requests to its host name into async calls. AsyncStatus
+			// returns the status with which to accept such a call, or 0 for a sync call.
 			info.AcceptedStatus = f.Spec().AsyncStatus(r.Method, requestRoute.Subpath, requestRoute.Query, r.Header)
 			if info.AcceptedStatus != 0 {
 				info.Family = route.AsyncFunction
 			}
 		}
 	}
+	// Only the /data routes have an entry in dataTables.
 	if !a.checkAPIKey(w, info, info.Function) || dataTables[requestRoute.Family] != 0 && !a.authorizeData(w, r, info) {
 		return false
 	}
@@ -93,10 +96,11 @@ func (info *RequestInfo) MayCall(f *replica.Function, path string) bool {
 	return f.Spec().PathVisibility(path) == function.Public || info.isInternalTo(f)
 }
 
-// isInternal reports whether the caller is internal to f, which means that it may call f's private paths and
-// needs no API key. If the request concerns no particular function, f is nil, and being internal to any
-// function is enough.
-func (a *API) isInternal(info *RequestInfo, f *replica.Function) bool {
+// isInternalToFunctionOrAny reports whether the caller is internal to f, which means that it may call f's
+// private paths and needs no API key. If the request concerns no particular function, f is nil, and being
+// internal to any function is enough. This is weaker than info.Caller.IsInternal, which means internal to all
+// functions.
+func (a *API) isInternalToFunctionOrAny(info *RequestInfo, f *replica.Function) bool {
 	if f == nil && info.Family == route.WakeFunction {
 		f, _ = a.FindFunction(info.Name)
 	}
@@ -146,7 +150,8 @@ func (a *API) checkAPIKey(w http.ResponseWriter, info *RequestInfo, f *replica.F
 	if f != nil && f.Spec().RequireKey {
 		keyIsRequired, allowedKeyHolders = true, f.Spec().KeyHolders
 	}
-	if !keyIsRequired || info.IsPreflight || a.isInternal(info, f) { // browsers send no key with a preflight
+	if !keyIsRequired || info.IsPreflight || a.isInternalToFunctionOrAny(info, f) {
+		// browsers send no key with a preflight
 		return true
 	}
 	keyIsKnown := info.KeyHolder != ""

@@ -22,7 +22,8 @@ func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.Call
 		identityParts = append([]string{"authorization"}, authorizations...)
 	}
 	switch {
-	case a.isInternal(info, nil):
+	// With a nil function, it is enough that the caller is internal to any one function.
+	case a.isInternalToFunctionOrAny(info, nil):
 		kind = wire.CallerKind_CALLER_KIND_INTERNAL
 	case info.KeyHolder != "":
 		kind = wire.CallerKind_CALLER_KIND_KEY
@@ -34,12 +35,16 @@ func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.Call
 	return kind, id
 }
 
-// callerNamespaceTrust describes a caller that is internal only to some namespaces, such as a function's replica.
+// callerNamespaceTrust describes a caller that is internal only to some namespaces, such as a function's
+// replica. The protocol calls such a caller a neighbor, because it runs next to the jobs of those namespaces.
 // Only the queue knows each job's namespace, so the edge sends this description and the queue decides on
-// access. The result lists the Namespaces in which the caller is internal, the caller's kind in all others
+// access.
+//
+// The result lists the Namespaces in which the caller is internal, the caller's kind in all others
 // (Elsewhere), and whether it lacks an API key that is required there (LockedOut). It is nil if kind, which
 // comes from classifyCaller, applies in every namespace.
 func (a *API) callerNamespaceTrust(info *RequestInfo, kind wire.CallerKind) *wire.JobNeighbor {
+	// info.Caller.IsInternal means that the caller is internal to all namespaces.
 	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || info.Caller.IsInternal {
 		return nil
 	}
@@ -70,10 +75,13 @@ func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.Ca
 	return false
 }
 
-// queueFullDetail returns the error message for a call that the queue rejected because it is full.
+// queueFullDetail returns the error message for a call that the queue rejected because it is full. err must
+// be the EnqueueError itself, not an error that wraps it. Its Reason says which limit was reached: the
+// function's share of the queue (REASON_FUNCTION), or the share of all external callers without an API key
+// (REASON_OUTSIDE).
 func queueFullDetail(err error, hasIdempotencyKey bool) string {
 	reason := wire.Reason_REASON_UNSPECIFIED
-	if r, ok := err.(interface{ Reason() wire.Reason }); ok { // already unwrapped
+	if r, ok := err.(interface{ Reason() wire.Reason }); ok {
 		reason = r.Reason()
 	}
 	text := "the queue is full"

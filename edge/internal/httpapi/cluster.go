@@ -16,6 +16,7 @@ type clusterStatus struct {
 	Edges        []clusterEdge `json:"Edges"` // null if the queue's list of connected edges could not be read
 }
 
+// clusterQueue is the state of the queue's Raft cluster.
 type clusterQueue struct {
 	Node         string          `json:"Node"`   // the node that responded
 	Leader       string          `json:"Leader"` // empty if unknown
@@ -39,7 +40,7 @@ type clusterScaler struct {
 
 type clusterEdge struct {
 	Name    string `json:"Name"`
-	Session uint64 `json:"Session"`
+	Session uint64 `json:"Session"` // ID of the edge's session in the queue
 	Address string `json:"Address"`
 }
 

@@ -21,6 +21,7 @@ func (a *API) handleCORS(
 	a.awaitFunctionTable(r) // routing by host name needs the function table
 	requestRoute, policy := a.peekRoute(r, info), a.Cors
 	switch {
+	// Only the /data routes have an entry in dataTables.
 	case a.dataIsPublic && dataTables[requestRoute.Family] != 0:
 		policy = a.publicDataCors()
 	case a.StrictOrigins:

@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
-// readCounts returns the request counts of the function fibonacci, and those of all routes.
+// readCounts returns the request counts of the function fibonacci, keyed by call kind and status class, and
+// those of all routes, keyed by method, endpoint and status class.
 func readCounts(t *testing.T, fx *fixture, requests *counters.Requests) (function, all map[string]uint64) {
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
@@ -52,7 +53,7 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 		}
 	})
 	send := func(method, target string, header http.Header) {
-		defer func() { _ = recover() }() // as net/http does
+		defer func() { _ = recover() }() // handlers abort with a panic, which net/http would recover
 		r := httptest.NewRequest(method, target, nil)
 		r.RemoteAddr = externalPeer
 		for name, values := range header {

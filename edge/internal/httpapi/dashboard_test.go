@@ -11,6 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 )
 
+// newDashboardFixture returns an API with a dashboard whose stream sends two events and ends: a full snapshot
+// ("whole") and a ping.
 func newDashboardFixture(t *testing.T) *fixture {
 	t.Helper()
 	fx := newFixture(t)

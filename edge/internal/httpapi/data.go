@@ -42,8 +42,9 @@ type DataRoutes struct {
 	IsPublic    bool // external callers may use /data
 	SendToQueue func(context.Context, *wire.DataRequest) (*wire.DataResponse, error)
 	// Upload streams a file to the queue in parts, and calls finish once all parts are stored. It computes a
-	// hash of the content if hashed is true, and returns the number of bytes read.
-	Upload   func(ctx context.Context, body async.Body, hashed bool, finish func(*wire.DataUpload)) (uint64, error)
+	// hash of the content if computeHash is true, and returns the number of bytes read.
+	Upload func(ctx context.Context, body async.Body, computeHash bool, finish func(*wire.DataUpload)) (uint64, error)
+	// Download reads a whole file from the queue.
 	Download func(context.Context, *wire.StoredFile) io.ReadCloser
 	// DownloadRange reads a part of a file.
 	DownloadRange func(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser
@@ -90,13 +91,16 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 	if a.dataIsPublic && !a.checkDataOrigin(w, r, info) {
 		return false
 	}
-	isInternal := a.isInternal(info, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, info) && a.isInternal(info, nil)
+	// With a nil function, it is enough that the caller is internal to any one function. A job run that has
+	// just started may be recognized only after a wait, so the check is then repeated.
+	isInternal := a.isInternalToFunctionOrAny(info, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, info) &&
+		a.isInternalToFunctionOrAny(info, nil)
 	switch {
 	case !a.dataIsPublic && !isInternal:
 		problem.Write(w, data.NotFound())
 		return false
 	case !isInternal && a.CallerKeys != nil && info.KeyHolder == "":
-		refuseAPIKey(w, false)
+		refuseAPIKey(w, false) // the caller sent no known key
 		return false
 	}
 	namespaceIsKnown := true
@@ -143,6 +147,7 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 		}
 		request.Method = http.MethodPost
 	case info.Family == route.Counter:
+		// Count names the counter operation, which is the last segment of the path.
 		request.Count = strings.ToLower(strings.ToValidUTF8(info.Params[0], "?"))
 	case r.Method == http.MethodPost:
 		id := info.Name
@@ -262,9 +267,11 @@ func (d DataRoutes) writeResponse(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, response *wire.DataResponse,
 	reservation *message.Reservation,
 ) {
+	// File is set for a file that is too large to be included in the response. Answer holds the HTTP status,
+	// header and body to send.
 	if response.GetFile() != nil {
 		reservation.Release()
-		d.sendFile(w, r, info, response)
+		d.streamLargeFile(w, r, info, response)
 		return
 	}
 	reply := response.GetAnswer()

@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// handleData registers the /data routes with a fake queue. If queueErr is nil, the queue responds with "of:"
+// registerDataRoutes registers the /data routes with a fake queue. If queueErr is nil, the queue responds with "of:"
 // and the namespace of the request.
-func (f *fixture) handleData(public bool, queueErr error) {
+func (f *fixture) registerDataRoutes(public bool, queueErr error) {
 	rule := quota.Rule{Percent: 100}
 	f.api.HandleData(httpapi.DataRoutes{
 		IsPublic: public, Log: slog.New(slog.DiscardHandler),
@@ -93,7 +93,7 @@ func TestDataNamespaceByCaller(t *testing.T) {
 		if c.keysConfigured {
 			fx.api.CallerKeys = loadKeys(t, "ci 0123456789abcdef0123\n")
 		}
-		fx.handleData(c.dataIsPublic, nil)
+		fx.registerDataRoutes(c.dataIsPublic, nil)
 		listener, peer := fx.api.PublicHandler(), strings.TrimSuffix(c.peer, ":4000")+":4000"
 		if c.peer == loopbackPeer {
 			listener = fx.api.InternalHandler()
@@ -130,7 +130,7 @@ func TestFailedDataWriteReportsOutcome(t *testing.T) {
 		queueclient.ErrFull:           {429, "none", "SlimData is busy"},
 	} {
 		fx := newFixture(t)
-		fx.handleData(true, queueErr)
+		fx.registerDataRoutes(true, queueErr)
 		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/data/sets/a/incr")
 		if body := w.Body.String(); w.Code != want.status || w.Header().Get("Outcome") != want.outcome ||
 			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.detail) {

@@ -28,7 +28,7 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 			default:
 				fx.api.Cors = validate.NewCors(c.corsAllowOrigin)
 			}
-			fx.handleData(true, nil)
+			fx.registerDataRoutes(true, nil)
 			h := fx.api.PublicHandler()
 			check := func(allowed bool, peer, method string, headers ...string) {
 				t.Helper()
@@ -36,7 +36,7 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 				r.RemoteAddr = peer
 				w := httptest.NewRecorder()
 				h.ServeHTTP(w, r)
-				if allowed && w.Code != http.StatusOK || !allowed && (w.Code != http.StatusForbidden || hasCORS(w)) {
+				if allowed && w.Code != http.StatusOK || !allowed && (w.Code != http.StatusForbidden || hasCORSHeaders(w)) {
 					t.Errorf("%q, strict %v: %s %q: got %d %v, want allowed = %v",
 						c.corsAllowOrigin, strict, method, headers, w.Code, w.Header(), allowed)
 				}
@@ -53,7 +53,7 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 			if !strict {
 				check(true, proxyPeer, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
 			}
-			if w := sendPreflight(h, "localhost", "DELETE /data/sets/a"); hasCORS(w) != c.mayFetch {
+			if w := sendPreflight(h, "localhost", "DELETE /data/sets/a"); hasCORSHeaders(w) != c.mayFetch {
 				t.Errorf("%q, strict %v: preflight: got %v", c.corsAllowOrigin, strict, w.Header())
 			}
 		}

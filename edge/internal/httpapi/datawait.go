@@ -42,6 +42,7 @@ func (d DataRoutes) waitForChange(
 		response, err = d.SendToQueue(ctx, request)
 		request.WaitMs = 0
 	}
+	// A timeout or a shutdown ends only ctx. That is not an error, and the value is then read normally.
 	if err != nil && (r.Context().Err() != nil || ctx.Err() == nil) {
 		d.writeQueueError(w, r, request, err)
 		return nil, false
@@ -134,6 +135,7 @@ func (s *watchSet) join(
 	}
 }
 
+// run repeats the long poll until the value changes or a request fails.
 func (w *watch) run(ctx context.Context, routes DataRoutes, request *wire.DataRequest) {
 	defer close(w.done)
 	for unchanged := true; unchanged; unchanged = w.err == nil && isNotModified(w.response) {

@@ -49,6 +49,7 @@ func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 			"No scaler that leads answered within "+scalerTimeout.String()+". It has the metrics, so ask again when one leads.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
+	// Problem is the scaler's reason for rejecting the query.
 	case response.GetProblem() != "":
 		writeDebugError(w, response.GetProblem())
 	default:

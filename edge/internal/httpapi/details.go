@@ -44,7 +44,7 @@ type messageJSON struct {
 
 // attemptJSON describes one delivery attempt of an async call or an event.
 type attemptJSON struct {
-	Event      string  `json:"Event,omitempty"`
+	Event      string  `json:"Event,omitempty"` // the event's name; empty for an async call
 	CallID     string  `json:"Call,omitempty"`
 	Edge       string  `json:"Edge"`
 	Replica    string  `json:"Replica"`
@@ -55,6 +55,8 @@ type attemptJSON struct {
 	Error      string  `json:"Error,omitempty"`
 }
 
+// listAttempts returns the recent delivery attempts that the edges have recorded for the call or function
+// that query names. Edges that do not respond are left out.
 func (o OperatorRoutes) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []attemptJSON {
 	attempts, err := o.CollectAttempts(ctx, query)
 	if err != nil {
@@ -100,6 +102,7 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 	if raw := response.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
 		details.Request = newMessageJSON(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()),
 			request.GetHeaders(), request.GetBody(), "")
+		// A large body is stored separately from the request, so the call's size exceeds that of the request.
 		if call.GetSize() > uint64(len(raw)) {
 			details.Request.OmissionReason = "the body came in parts, and is not shown"
 		}
@@ -159,12 +162,13 @@ func joinPathAndQuery(path, query string) string {
 // activityResponse is the response of /activity/{function}.
 type activityResponse struct {
 	Replicas      []replicaJSON `json:"Replicas"`
-	Subscriptions []string      `json:"Hears"`  // event names
+	Subscriptions []string      `json:"Hears"`  // names of the events that the function subscribes to
 	EventAttempts []attemptJSON `json:"Events"` // recent, newest first; likewise CallAttempts
 	CallAttempts  []attemptJSON `json:"Calls"`
 	PublicAddress publicAddress `json:"Public"`
 }
 
+// serveActivity serves /activity/{function}: the function's replicas and its recent delivery attempts.
 func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
@@ -174,7 +178,7 @@ func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Req
 		Replicas: localFunctionStateOf(f).Replicas, Subscriptions: []string{}, EventAttempts: []attemptJSON{},
 		CallAttempts: []attemptJSON{},
 	}
-	result.PublicAddress = a.publicAddress(f)
+	result.PublicAddress = a.publicAddressOf(f)
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}

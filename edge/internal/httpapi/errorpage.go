@@ -71,6 +71,8 @@ func writeEncodedResponse(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body) // fails only if the caller is gone
 }
 
+// decodeErrorBody converts an error response to a problem. ok is false if status is not an error, or if body
+// is neither a problem nor a JSON string.
 func decodeErrorBody(status int, body []byte) (p problem.Problem, ok bool) {
 	if status < http.StatusBadRequest {
 		return p, false

@@ -30,7 +30,8 @@ type EventRoutes struct {
 	// no worker subscribes.
 	MaxWorkerMessageBytes func(event string, publisher access.Caller) int64
 	// Budget limits the number and memory of the events that are being delivered at one time.
-	Budget       *message.Budget
+	Budget *message.Budget
+	// MaxBodyBytes is the largest request body that an event may have.
 	MaxBodyBytes int64
 }
 

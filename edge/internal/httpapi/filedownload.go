@@ -39,7 +39,7 @@ func selectFileRange(
 	if status == http.StatusPartialContent {
 		header["Content-Range"] = fmt.Sprintf("bytes %d-%d/%d", byteRange.Offset, byteRange.Offset+byteRange.Length-1, size)
 	}
-	return &wire.AskResponse{Status: uint32(status), Header: header}, byteRange, true // a status is small
+	return &wire.AskResponse{Status: uint32(status), Header: header}, byteRange, true // an HTTP status fits into uint32
 }
 
 // sendSmallFile responds with a file that is small enough to be included in the queue's response.
@@ -54,9 +54,11 @@ func sendSmallFile(w http.ResponseWriter, r *http.Request, fullResponse *wire.As
 	relayResponse(w, reply)
 }
 
-// sendFile streams a file from the queue. If reading fails midway, it aborts the response so that the caller
+// streamLargeFile streams a file from the queue. If reading fails midway, it aborts the response so that the caller
 // notices that the file is incomplete.
-func (d DataRoutes) sendFile(w http.ResponseWriter, r *http.Request, info *RequestInfo, response *wire.DataResponse) {
+func (d DataRoutes) streamLargeFile(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, response *wire.DataResponse,
+) {
 	storedFile := response.GetFile()
 	reply, byteRange, ok := selectFileRange(w, r, response.GetAnswer(), storedFile.GetSize())
 	if !ok || r.Method == http.MethodHead {

@@ -24,7 +24,7 @@ type homeResponse struct {
 
 type homeFunction struct {
 	functionStatus
-	State  string `json:"State"`            // Ready, Starting or Asleep; privileged callers get a dashboard.State
+	State  string `json:"State"`            // Ready, Starting or Asleep, or a dashboard.State if details are visible
 	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
 	Paused bool   `json:"Paused,omitempty"` // false if hidden from the caller
 
@@ -44,6 +44,7 @@ var homeLinks = []homeLink{
 	{"/ready", "whether it should be sent requests"},
 }
 
+// stateFromReplicaCounts returns "Ready", "Starting" or "Asleep", the states that every caller may see.
 func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
 	switch {
 	case s.NumberReady > 0:

@@ -9,8 +9,8 @@ import (
 
 // callerIdentity is the result of applying the access rules to a request's caller and host name.
 type callerIdentity struct {
-	host       string
-	isEdgeHost bool // host names the edge itself, so it never routes to a function
+	host       string // the request's Host header
+	isEdgeHost bool   // host names the edge itself, so it never routes to a function
 	caller     access.Caller
 }
 

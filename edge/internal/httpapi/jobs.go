@@ -234,6 +234,7 @@ func (j JobRoutes) serveRunStatus(
 	}
 	status := job.StatusOf(run)
 	if !info.Caller.IsOperator {
+		// Only operators may see what the run has printed.
 		status.Output = nil
 	}
 	WriteJSON(w, status)
@@ -241,12 +242,14 @@ func (j JobRoutes) serveRunStatus(
 
 // listedRun is one item of GET /job/{name}, in the format of SlimFaas for .NET.
 type listedRun struct {
-	Name             string `json:"Name"`
-	Status           string `json:"Status"`
-	ID               string `json:"Id"`
-	PositionInQueue  int    `json:"PositionInQueue"`
-	InQueueTimestamp int64  `json:"InQueueTimestamp"`
-	StartTimestamp   int64  `json:"StartTimestamp"`
+	Name   string `json:"Name"`
+	Status string `json:"Status"`
+	ID     string `json:"Id"`
+	// PositionInQueue counts from 0 for queued runs, and down from -1 for runs that have started. The
+	// timestamps are .NET ticks (see dotNetTicks), and StartTimestamp is -1 for a queued run.
+	PositionInQueue  int   `json:"PositionInQueue"`
+	InQueueTimestamp int64 `json:"InQueueTimestamp"`
+	StartTimestamp   int64 `json:"StartTimestamp"`
 }
 
 // dotNetTicks converts Unix milliseconds to .NET ticks, which are 100 ns intervals since the year 1. Zero
@@ -309,6 +312,7 @@ type jobStatus struct {
 	Problems          []string         `json:"Problems,omitempty"` // not in SlimFaas for .NET
 }
 
+// runningJob is a run that has started. ElementID is the run's ID, and the timestamps are .NET ticks.
 type runningJob struct {
 	Name             string `json:"Name"`
 	Status           string `json:"Status"`

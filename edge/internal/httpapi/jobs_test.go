@@ -28,7 +28,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		GetNeighbor() *wire.JobNeighbor
 	}
 	var received jobRequest
-	record := func(request jobRequest) error { received = request; return errors.New("enough") }
+	captureAndFail := func(request jobRequest) error { received = request; return errors.New("enough") }
 	fx := newFixture(t)
 	send := func(h http.Handler, peer, method, path, body, header string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
@@ -43,29 +43,29 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch change := changes[0].GetChange().(type) {
 			case *wire.JobChange_Submit:
-				return nil, record(change.Submit)
+				return nil, captureAndFail(change.Submit)
 			case *wire.JobChange_Cancel:
-				return nil, record(change.Cancel)
+				return nil, captureAndFail(change.Cancel)
 			case *wire.JobChange_Drop:
-				return nil, record(change.Drop)
+				return nil, captureAndFail(change.Drop)
 			case *wire.JobChange_Put:
-				return nil, record(&wire.JobSubmit{
+				return nil, captureAndFail(&wire.JobSubmit{
 					CallerKind: change.Put.GetSchedules()[0].GetCallerKind(), Neighbor: change.Put.GetNeighbor(),
 				})
 			}
 			return nil, errors.ErrUnsupported
 		},
 		GetRun: func(_ context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
-			return nil, record(r)
+			return nil, captureAndFail(r)
 		},
 		ListRuns: func(_ context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
-			return nil, record(r)
+			return nil, captureAndFail(r)
 		},
 		ListJobs: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
-			return nil, record(r)
+			return nil, captureAndFail(r)
 		},
 		ListSchedules: func(_ context.Context, r *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error) {
-			return nil, record(r)
+			return nil, captureAndFail(r)
 		},
 	})
 	const (

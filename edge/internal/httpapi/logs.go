@@ -45,6 +45,7 @@ const (
 
 // LogRoutes serves the routes that stream the output of functions and of job runs (executions of a job).
 type LogRoutes struct {
+	// ReadLog copies the requested log to w. GetRun reads the state of a job run from the queue.
 	ReadLog     func(ctx context.Context, request *wire.ReadLogRequest, w io.Writer) error
 	GetRun      func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
 	ReaderSlots *quota.Pool   // limits concurrent readers
@@ -68,9 +69,9 @@ func (a *API) HandleLogs(routes LogRoutes) {
 
 // logQuery holds the query parameters of a log request.
 type logQuery struct {
-	replicaName string
+	replicaName string // empty for all current replicas; see also allReplicas
 	tailLines   uint32
-	follow      bool
+	follow      bool // keep streaming new output
 }
 
 func parseLogQuery(query string) (params logQuery, err error) {
@@ -131,7 +132,7 @@ func (l LogRoutes) serve(
 		}()
 	}
 	err = read(ctx, params, out)
-	if !out.close() { // nothing has been sent yet
+	if !out.closeAndCheckHeaderSent() {
 		l.writeResultWithoutOutput(w, err)
 		return
 	}
@@ -141,6 +142,8 @@ func (l LogRoutes) serve(
 	}
 }
 
+// writeResultWithoutOutput responds to a log request that ended before anything was sent. If err is nil, the
+// response is an empty log.
 func (l LogRoutes) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	switch {
 	case err == nil:
@@ -222,7 +225,7 @@ func (a *API) streamFunctionLogs(
 type linePrefixer struct {
 	dst         io.Writer
 	replicaName string
-	buf         []byte
+	buf         []byte // the start of a line whose end has not arrived yet
 }
 
 func (p *linePrefixer) Write(text []byte) (int, error) {
@@ -355,9 +358,9 @@ func (l *logStream) hasOutput() bool {
 	return l.bytesWritten > 0
 }
 
-// close ends the stream, after which flushHeader does nothing. It reports whether the response header has
-// been sent.
-func (l *logStream) close() bool {
+// closeAndCheckHeaderSent ends the stream, after which flushHeader does nothing. It reports whether the
+// response header has been sent.
+func (l *logStream) closeAndCheckHeaderSent() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true

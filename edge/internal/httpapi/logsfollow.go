@@ -26,8 +26,8 @@ const (
 type replicaTail struct {
 	lastSeenEntry *wire.Replica // the replica's entry in the function table at the last poll
 	stop          context.CancelFunc
-	done          chan struct{}
-	// hasOutput may be read only after done is closed.
+	done          chan struct{} // closed when the tail has ended
+	// hasOutput is true once the tail has written anything. It may be read only after done is closed.
 	hasOutput bool
 	out       io.Writer
 }

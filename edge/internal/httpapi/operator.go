@@ -44,7 +44,8 @@ type OperatorRoutes struct {
 	FunctionTableDigest func() *wire.TableDigest
 	// MaxReplicas limits PUT /scale for functions that set no ReplicaMax. Zero means no limit.
 	MaxReplicas int
-	CallReader  CallReader
+	// CallReader reads the call that /async-calls/{id}/details describes.
+	CallReader CallReader
 	// CollectAttempts asks all edges for their recent delivery attempts. If it returns an error, the list is
 	// incomplete.
 	CollectAttempts func(context.Context, *wire.AttemptsAsk) ([]*wire.Attempt, error)
@@ -90,11 +91,14 @@ func (a *API) canonicalFunctionName(name string) string {
 	return name
 }
 
+// serveExplain serves /explain with the leading scaler's explanation of the replica count of a function or
+// job. If no scaler responds, the error includes what this edge knows about the function.
 func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Request, name string) {
 	response, err := o.requestExplanation(r.Context(), name)
 	switch {
 	case err == nil && response.GetFound():
 		writeRawJSON(w, response.GetJson())
+	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":
 		Refuse(w, validate.Refusal{
 			Status: http.StatusNotFound, Type: "not-a-function", Title: "Not a function", Detail: response.GetProblem() + ".",
@@ -122,6 +126,8 @@ func (o OperatorRoutes) requestExplanation(ctx context.Context, name string) (*w
 	return o.queryLeadingScaler(ctx, &wire.ExplainRequest{Function: name})
 }
 
+// queryLeadingScaler sends a request to the leading scaler. Despite its name, wire.ExplainRequest also
+// carries requests for restarts, pause checks and metrics.
 func (o OperatorRoutes) queryLeadingScaler(
 	ctx context.Context, request *wire.ExplainRequest,
 ) (*wire.ExplainResponse, error) {
@@ -154,7 +160,7 @@ type localFunctionState struct {
 type replicaJSON struct {
 	Name         string `json:"Name"`
 	State        string `json:"State"`
-	Detail       string `json:"Detail"`
+	Detail       string `json:"Detail"` // the orchestrator's explanation of State, if any
 	AcceptsCalls bool   `json:"Usable"` // this edge would send calls to it now
 }
 

@@ -22,19 +22,21 @@ import (
 // operatorFixture is an API with a fake scaler and a fake queue.
 type operatorFixture struct {
 	*fixture
-	explain             func(name string) (*wire.ExplainResponse, error)
-	onRestart           func(*wire.ExplainResponse) // modifies the response to a restart
-	metricsRequest      *wire.ExplainRequest        // the last one received
-	metricsResponse     *wire.ExplainResponse
+	explain             func(name string) (*wire.ExplainResponse, error) // the fake scaler's response about a function
+	onRestart           func(*wire.ExplainResponse)                      // modifies the response to a restart
+	metricsRequest      *wire.ExplainRequest                             // the last metrics request sent to the scaler
+	metricsResponse     *wire.ExplainResponse                            // the fake scaler's response to a metrics request
 	scaleOps            []*wire.SetScale
 	submitOpErr         error
 	fetchMembersErr     error
-	stateAndAttemptsErr error
-	queueRequest        *wire.AskRequest // the last one received
+	stateAndAttemptsErr error            // returned by FetchCoordinationState and CollectAttempts
+	queueRequest        *wire.AskRequest // the last request forwarded to the queue's leader
 	sendToLeaderErr     error
 	storedRequest       *wire.StoredRequest // returned for /details
 }
 
+// newOperatorFixture extends newFixture with the operator routes, and with the function "limited", which may
+// have 2 to 5 replicas.
 func newOperatorFixture(t *testing.T) *operatorFixture {
 	t.Helper()
 	fx := &operatorFixture{fixture: newFixture(t)}

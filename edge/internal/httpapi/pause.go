@@ -22,6 +22,7 @@ const (
 	pauseVisibleTimeout      = 2 * time.Second
 	pauseVisiblePollInterval = 10 * time.Millisecond
 
+	// The default and the maximum of keepAwakeRequest.TimeoutSeconds.
 	defaultKeepAwakeSeconds = 90
 	maxKeepAwakeSeconds     = 24 * 60 * 60
 )
@@ -69,8 +70,9 @@ func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 		o.writeUnconfirmedChange(w, err)
 		return
 	}
-	// A pause is stored under the record's PauseSubject, or under the function's name if there is none.
-	// Package hold builds and reads the scaling overrides for pausing and for keeping awake.
+	// A pause is stored under a key that the scaler provides in the function table (PauseSubject), or under
+	// the function's name if there is none. Package hold builds and reads the scaling overrides for pausing
+	// and for keeping awake.
 	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
 	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
 	var ops []*wire.Op

@@ -43,6 +43,7 @@ const queueMutationTimeout = 60 * time.Second
 func (a *API) forwardToQueue(q QueueRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	path, functionName := "/"+info.Family.FirstSegment(), info.Name
 	if functionName != "" {
+		// The queue expects the route's pattern, with "{}" in place of the function's name.
 		path += "/{}" + strings.TrimSuffix(info.Subpath, "/")
 	} else {
 		query, _ := url.ParseQuery(info.Query) // the queue reports an invalid query

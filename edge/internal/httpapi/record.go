@@ -37,6 +37,7 @@ func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Dur
 	switch {
 	case !responseCompleted:
 		statusClass = counters.Aborted
+	// The handler wrote a status, so statusClass is already right.
 	case info.writer.Status != 0:
 	case r.Header["Upgrade"] != nil:
 		statusClass = counters.Informational // the connection was hijacked
@@ -86,6 +87,7 @@ const abandonedCallThreshold = 4 * time.Second
 func (info *RequestInfo) recordOutcome(duration time.Duration, responseCompleted bool) {
 	outcomes := &info.Function.Outcomes
 	switch {
+	// The edge responded in place of a sleeping or starting function, so there is no outcome to record.
 	case info.ExpectedUnavailable:
 	case info.ResponseAborted:
 		outcomes.Record(0)

@@ -39,7 +39,7 @@ type RequestInfo struct {
 	admissionInputs admissionInputs
 	isReusable      bool // an identical next request on the connection may reuse this route and caller
 	span            tracing.RequestSpan
-	bodyLimit       message.Limit
+	bodyLimit       message.Limit  // the maximum size of the request body
 	writer          responseWriter // wraps the server's writer; stored by value to save an allocation
 	wasShed         bool           // the request was refused because of CPU overload
 

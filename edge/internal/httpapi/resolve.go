@@ -17,8 +17,8 @@ import (
 // connection. A cached result is valid as long as these inputs compare equal.
 type admissionInputs struct {
 	identity                 *callerIdentity
-	hostFunction             string
-	callerKeys, operatorKeys apikey.Version
+	hostFunction             string         // the function that owns the request's host name, or empty
+	callerKeys, operatorKeys apikey.Version // versions of the API key lists
 }
 
 func (a *API) currentAdmissionInputs(

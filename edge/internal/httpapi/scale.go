@@ -23,6 +23,8 @@ type scaleRequest struct {
 	ForSeconds *int64 `json:"ForSeconds"`
 }
 
+// serveScale serves PUT /scale/{function}. It stores the requested replica count in the queue, and responds
+// like /explain/{function}.
 func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {

@@ -175,7 +175,8 @@ type listedSchedule struct {
 	TimeZone                string                `json:"TimeZone,omitempty"`
 	ConcurrencyPolicy       job.ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
 	StartingDeadlineSeconds *int                  `json:"StartingDeadlineSeconds,omitempty"`
-	Since                   string                `json:"Since,omitempty"`
+	// Since is the schedule's start time in RFC 3339 format.
+	Since string `json:"Since,omitempty"`
 	// Problem explains why the schedule is currently unable to start a run. It is empty otherwise.
 	Problem string `json:"Problem,omitempty"`
 }

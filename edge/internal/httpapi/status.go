@@ -14,13 +14,15 @@ import (
 // functionStatus is the response of /status-function. Clients rely on the order of its fields.
 type functionStatus struct {
 	NumberReady     int    `json:"NumberReady"`
-	NumberRequested int    `json:"NumberRequested"`
-	PodType         string `json:"PodType"`
+	NumberRequested int    `json:"NumberRequested"` // the desired replica count
+	PodType         string `json:"PodType"`         // the workload's kind, such as Deployment
 	Visibility      string `json:"Visibility"`
 	Name            string `json:"Name"`
 }
 
-func fullStatus(f *replica.Function) functionStatus {
+// unredactedStatus returns the status of a function with its real replica counts, which not every caller may
+// see.
+func unredactedStatus(f *replica.Function) functionStatus {
 	record := f.Record()
 	status := functionStatus{
 		NumberRequested: int(record.GetWanted()), PodType: record.GetKind(),
@@ -48,7 +50,7 @@ func (info *RequestInfo) maySeeReplicaCount(f *replica.Function) bool {
 // completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
 // listed function and wait until each has a replica.
 func (info *RequestInfo) visibleStatus(f *replica.Function) functionStatus {
-	status := fullStatus(f)
+	status := unredactedStatus(f)
 	if !info.maySeeReplicaCount(f) {
 		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
 	}

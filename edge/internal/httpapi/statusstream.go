@@ -45,6 +45,7 @@ type functionState struct {
 	*functionDetails // nil for external callers
 }
 
+// functionDetails holds a function's settings, named after its annotations, and its replicas (Pods).
 type functionDetails struct {
 	Trust                             string     `json:"Trust"`
 	ReplicasMin                       int        `json:"ReplicasMin"`
@@ -64,7 +65,7 @@ type podState struct {
 
 type queueState struct {
 	Name   string `json:"Name"`
-	Length uint64 `json:"Length"`
+	Length uint64 `json:"Length"` // number of unfinished async calls
 }
 
 // HandleStatusStream registers GET /status-functions-stream.

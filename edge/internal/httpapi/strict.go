@@ -170,6 +170,7 @@ func (a *API) refuseUnknownLocalhostName(
 		return false
 	}
 	name := function.NormalizeHost(r.Host)
+	// The zero Route is an unknown route, on which it is enough that any one function allows the name.
 	if !strings.HasSuffix(name, ".localhost") || a.allowsHost(route.Route{}, name) {
 		return false
 	}

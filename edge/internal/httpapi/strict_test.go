@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// An origin and a host name that strict mode refuses unless annotations allow them.
 const (
 	foreignOrigin = "http://page.example"
 	foreignHost   = "faas.example"
@@ -78,18 +79,21 @@ func localRequest(host, line string, headers ...string) *http.Request {
 	return r
 }
 
+// sendLocal serves a request that is built by localRequest.
 func sendLocal(h http.Handler, host, line string, headers ...string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, localRequest(host, line, headers...))
 	return w
 }
 
+// sendPreflight serves the CORS preflight that a page of foreignOrigin sends before the request in line,
+// which is a method and a target.
 func sendPreflight(h http.Handler, host, line string) *httptest.ResponseRecorder {
 	method, target, _ := strings.Cut(line, " ")
 	return sendLocal(h, host, "OPTIONS "+target, "Origin: "+foreignOrigin, "Access-Control-Request-Method: "+method)
 }
 
-func hasCORS(w *httptest.ResponseRecorder) bool {
+func hasCORSHeaders(w *httptest.ResponseRecorder) bool {
 	return strings.Contains(fmt.Sprint(w.Header()), "Access-Control-")
 }
 
@@ -127,7 +131,7 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 				for _, w := range []*httptest.ResponseRecorder{
 					sendLocal(h, host, line), sendLocal(h, host, line, "Origin: "+foreignOrigin), sendPreflight(h, host, line),
 				} {
-					if hasCORS(w) {
+					if hasCORSHeaders(w) {
 						t.Errorf("%s listener, %s, %s: got CORS headers: %v", listener, host, line, w.Header())
 					}
 					if refused := strings.Contains(w.Body.String(), "host-not-allowed"); refused != (host == foreignHost) {
@@ -232,7 +236,7 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
 			}
 			if w := sendLocal(h, "localhost", line, "Origin: "+foreignOrigin); (w.Code < 300) != allowed ||
-				hasCORS(w) != allowed {
+				hasCORSHeaders(w) != allowed {
 				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
 			}
 		}

@@ -24,6 +24,7 @@ func (a *API) HandleWake(
 		switch {
 		case ok && !waitIsValid:
 			writeBadRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		// PausedBy names the paused function, which is f itself or one of its dependencies.
 		case ok && f.PausedBy() != "":
 			problem.Write(w, PausedProblem(f, info))
 		case ok:

@@ -74,6 +74,7 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 	switch {
 	case len(trustedNamespaces) > 0:
 		identity = worker.Identity{Namespace: trustedNamespaces[0]}
+	// An internal caller needs no key, and keeps the default identity.
 	case caller.IsInternal:
 	case info.KeyHolder != "":
 		identity.KeyOwner, identity.AllowExternal = info.KeyHolder, routes.AllowAnyone
@@ -131,6 +132,7 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *RequestI
 func (e EventRoutes) checkEventFitsWorkers(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, bodyBytes int64,
 ) bool {
+	// A body this small fits into any worker's messages, so the subscribers need not be looked up.
 	if bodyBytes < protocol.DefaultMaxMessageSize/4 || e.MaxWorkerMessageBytes == nil {
 		return true
 	}

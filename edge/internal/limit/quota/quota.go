@@ -22,8 +22,8 @@ var (
 // Caller identifies whose usage is counted together. The zero Caller stands for internal callers, which have
 // no per-caller limit.
 type Caller struct {
-	keyHolder string // name of the API key's holder
-	network   netip.Prefix
+	keyHolder string       // name of the API key's holder
+	network   netip.Prefix // the caller's address or IPv6 /64; set only if keyHolder is empty
 }
 
 // CallerOf identifies a caller by its API key's holder, or else by its address. IPv6 addresses are grouped by
@@ -86,7 +86,7 @@ func (p *Pool) Take(c Caller, n int64) error {
 	switch {
 	case p.totalInUse+n > p.capacity:
 		return ErrFull
-	case c == Caller{}:
+	case c == Caller{}: // internal callers have no per-caller limit
 	case p.inUseByCaller[c]+n > p.rule.CallerLimit(p.capacity):
 		p.warnAtMostOncePerInterval(c)
 		return ErrCallerLimit

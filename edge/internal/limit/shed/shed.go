@@ -48,7 +48,8 @@ func (r Rule) Validate() error {
 	return errors.Join(errs...)
 }
 
-// shouldShed returns the next state, given the current one and the CPU usage of the last interval.
+// shouldShed reports whether to shed load in the next interval, given whether load is being shed now and the
+// CPU usage of the last interval.
 func (r Rule) shouldShed(shedding bool, usagePercent float64) bool {
 	switch {
 	case usagePercent >= r.HighPercent:
@@ -106,6 +107,7 @@ func cpuPercent(cpuTime, elapsed time.Duration, cpus float64) float64 {
 	return float64(cpuTime) / (float64(elapsed) * cpus) * 100
 }
 
+// recordSample starts or stops shedding according to the CPU usage of the last interval.
 func (s *Shedder) recordSample(usagePercent float64) {
 	wasShedding := s.isShedding.Load()
 	if isShedding := s.rule.shouldShed(wasShedding, usagePercent); isShedding != wasShedding {
