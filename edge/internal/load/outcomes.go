@@ -18,6 +18,8 @@ const (
 func encodeOutcomes(calls health.RecentCalls, now time.Time) *wire.Outcomes {
 	outcomes := &wire.Outcomes{
 		AgesMs: make([]uint64, len(calls.Latest)), Failures: make([]uint32, len(calls.Latest)),
+		// Ended and Failed count the calls within health.RateWindow. AttemptAgeMs is the time since the last
+		// async attempt, and AttemptTakesMs is a decaying maximum of the duration of successful attempts.
 		Ended: calls.FinishedInWindow, Failed: calls.FailedInWindow,
 		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.SlowAttemptDuration.Milliseconds()),
 	}
@@ -58,6 +60,7 @@ func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.R
 // ReportedPendingSince returns since when requests on another edge have been waiting for a replica without
 // progress (see Function.PendingSince), from its report that arrived at receivedAt.
 func ReportedPendingSince(load *wire.FunctionLoad, receivedAt time.Time) time.Time {
+	// ParkedStillMs is how long the pending ("parked") requests have made no progress.
 	stalledForMs := load.GetParkedStillMs()
 	return timeFromAge(receivedAt, stalledForMs)
 }

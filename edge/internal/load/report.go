@@ -55,6 +55,8 @@ type Reporter struct {
 	// Publish sends a report on the bus. Repeats and full reports make up for lost ones.
 	Publish func(*wire.LoadReport) error
 
+	// sequence is the number of the last message published, and reportedEpoch is the epoch at the last full
+	// report.
 	sequence           uint64
 	reportedEpoch      uint64
 	repeatsLeft        map[string]int                // remaining repeats of each function's last change
@@ -82,8 +84,10 @@ func (r *Reporter) Run(ctx context.Context) {
 		case <-fullTicker.C:
 			r.reportAll()
 		case <-changeTicker.C:
+			// The periodic check considers all functions, not only the marked ones.
 			r.reportChanges(false)
 		case <-r.Tracker.reporterSignal:
+			// An immediate report covers only the functions that were marked as changed.
 			r.reportChanges(true)
 			gapTimer.Reset(minReportGap)
 			select {
@@ -101,9 +105,9 @@ func (t *Tracker) RequestFullReport() {
 	t.signalReporter()
 }
 
-// reportChanges publishes the functions that differ from their last report. If urgentOnly is set, it
+// reportChanges publishes the functions that differ from their last report. If markedOnly is set, it
 // considers only those marked by Function.MarkChanged.
-func (r *Reporter) reportChanges(urgentOnly bool) {
+func (r *Reporter) reportChanges(markedOnly bool) {
 	if r.Tracker.fullReportDue.Swap(false) || r.Epoch() != r.reportedEpoch {
 		r.reportAll()
 		return
@@ -113,7 +117,7 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 	for _, f := range candidates {
 		isMarkedChanged[f] = true
 	}
-	if !urgentOnly {
+	if !markedOnly {
 		candidates = r.Tracker.allFunctions()
 	}
 	var functions []*wire.FunctionLoad
@@ -235,6 +239,7 @@ func hasActivity(report *wire.FunctionLoad) bool {
 		len(report.Unreachable) > 0
 }
 
+// clampCount converts a counter to its type on the wire. A negative value becomes 0.
 func clampCount(n int64) uint32 { return uint32(max(0, n)) }
 
 func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivityAt int64) bool {

@@ -40,7 +40,7 @@ type Tracker struct {
 	functions map[string]*Function
 
 	changedFunctionsMu sync.Mutex  // guards changedFunctions
-	changedFunctions   []*Function // those passed to MarkChanged, listed to avoid scanning all
+	changedFunctions   []*Function // functions passed to MarkChanged; saves scanning all of them
 }
 
 // NewTracker returns an empty Tracker.
@@ -117,13 +117,15 @@ type Function struct {
 	name    string
 	tracker *Tracker
 
-	activeCount       atomic.Int64 // inFlight + pending + deliveries; reported at once on reaching or leaving 0
-	inFlight          atomic.Int64
-	streams           atomic.Int64
-	pending           atomic.Int64
-	deliveries        atomic.Int64
+	// activeCount is inFlight + pending + deliveries. The function is reported at once when it reaches or
+	// leaves 0.
+	activeCount       atomic.Int64
+	inFlight          atomic.Int64 // open sync calls, including streams
+	streams           atomic.Int64 // sync calls whose response has begun but not ended
+	pending           atomic.Int64 // requests waiting for a replica
+	deliveries        atomic.Int64 // open async attempts and event calls
 	lastActivityAt    atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
-	pendingProgressAt atomic.Int64 // nowNanos when a wait last ended, or the first one began
+	pendingProgressAt atomic.Int64 // nowNanos when a pending request last stopped waiting, or the first began to
 	syncBusyTime      busyTime
 	deliveryBusyTime  busyTime
 	isMarkedChanged   atomic.Bool // listed in Tracker.changedFunctions
@@ -166,7 +168,8 @@ func (f *Function) BeginPending() (end func()) {
 	}
 }
 
-// Counts is a snapshot of a function's counters. InFlight includes Streams.
+// Counts is a snapshot of a function's open work: sync calls (InFlight), those among them whose response has
+// begun (Streams), requests waiting for a replica (Pending), and async attempts and event calls (Deliveries).
 type Counts struct {
 	InFlight, Streams, Pending, Deliveries int64
 }

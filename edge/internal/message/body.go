@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// Errors returned by ReadBody and by a Budget.
+// Errors returned by ReadBody and by a Budget. A request is "being taken" while it is received and held in
+// memory.
 var (
 	ErrTooLarge        = errors.New("the request body is over the limit")
 	ErrBudgetExhausted = errors.New("too many requests are being taken at this moment")

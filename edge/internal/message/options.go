@@ -19,7 +19,8 @@ const (
 	HeaderIdempotencyKey = "Idempotency-Key"
 	HeaderDelay          = "Slimfaas-Delay"
 	HeaderMaxAge         = "Slimfaas-Max-Age"
-	HeaderKeepResult     = "Slimfaas-Keep-Result"
+	// HeaderKeepResult sets CallOptions.ResultTTL.
+	HeaderKeepResult = "Slimfaas-Keep-Result"
 )
 
 // CallOptions are the options of an async call. The zero value selects the defaults.
@@ -75,6 +76,7 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 	return opts, errors.Join(errs...)
 }
 
+// parseDuration parses whole seconds or a Go duration such as "1h30m", and reports whether text is valid.
 func parseDuration(text string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second, true

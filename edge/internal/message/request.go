@@ -24,8 +24,11 @@ import (
 // calls a queued call an "element" and an attempt a "try". The letter case is kept too, because some clients
 // compare it.
 const (
-	HeaderCallID    = "SlimFaas-Element-Id"
-	HeaderLastTry   = "Slimfaas-Last-Try"
+	// HeaderCallID is the ID of the async call.
+	HeaderCallID = "SlimFaas-Element-Id"
+	// HeaderLastTry tells the function whether this attempt is the last one.
+	HeaderLastTry = "Slimfaas-Last-Try"
+	// HeaderTryNumber is the number of the attempt.
 	HeaderTryNumber = "SlimFaas-Try-Number"
 	// HeaderAcceptedAt is the time at which the call was accepted, in Unix milliseconds.
 	HeaderAcceptedAt = "SlimFaas-Accepted-At"
@@ -39,16 +42,16 @@ const HeaderEvent = "Slimfaas-Event"
 const hostHeaderName = "Host"
 
 // NewStoredRequest converts a request whose body has been read. path and query are still percent-encoded.
-// routePrefix is the part of the URL path that selected the function, and path is the remainder. viaProxy
-// means that the request came through a trusted proxy. The X-Forwarded-* headers are computed here, by the
-// same rules as for sync calls, but the path and Host that the function sees are decided only when the
-// request is sent.
+// routePrefix is the part of the URL path that selected the function, and path is the remainder. The
+// X-Forwarded-* headers are computed here, by the same rules as for sync calls, but the path and Host that
+// the function sees are decided only when the request is sent.
 func NewStoredRequest(
-	r *http.Request, path, query string, body []byte, routePrefix string, viaProxy bool,
+	r *http.Request, path, query string, body []byte, routePrefix string, fromTrustedProxy bool,
 ) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
 	request := header.Request{
-		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: viaProxy, Prefix: routePrefix,
+		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: fromTrustedProxy,
+		Prefix: routePrefix,
 	}
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {

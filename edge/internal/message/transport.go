@@ -45,9 +45,9 @@ type Response struct {
 // there with its method and body, and the second response is returned. A redirect is not followed if the
 // function's DefaultPublish configuration lists its status as a success.
 func (t Transport) SendEvent(
-	ctx context.Context, target Target, request *wire.StoredRequest, extra http.Header,
+	ctx context.Context, target Target, request *wire.StoredRequest, extraHeaders http.Header,
 ) (Response, error) {
-	s := t.newSendState(&target, request, extra)
+	s := t.newSendState(&target, request, extraHeaders)
 	s.successStatuses = target.Spec.Configuration.DefaultPublish.HttpStatusSuccess
 	err := s.run(ctx)
 	return s.response, err
@@ -58,11 +58,11 @@ func (t Transport) SendEvent(
 // nil, Response.Stored holds the response with a body of up to wire.MaxResponseBody bytes, which are added to
 // that reservation.
 func (t Transport) SendCall(
-	ctx context.Context, target Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header,
-	memory *Reservation,
+	ctx context.Context, target Target, request *wire.StoredRequest, body *upstream.Body, extraHeaders http.Header,
+	responseMemory *Reservation,
 ) (resp Response, err error) {
-	s := t.newSendState(&target, request, extra)
-	s.responseMemory, s.successStatuses = memory, target.Spec.Configuration.DefaultAsync.HttpStatusSuccess
+	s := t.newSendState(&target, request, extraHeaders)
+	s.responseMemory, s.successStatuses = responseMemory, target.Spec.Configuration.DefaultAsync.HttpStatusSuccess
 	if body != nil {
 		s.body = *body
 	}
@@ -87,11 +87,11 @@ type sendState struct {
 	nextRequest     *outboundRequest // nil when there is nothing more to send
 }
 
-func (t Transport) newSendState(target *Target, request *wire.StoredRequest, extra http.Header) *sendState {
+func (t Transport) newSendState(target *Target, request *wire.StoredRequest, extraHeaders http.Header) *sendState {
 	return &sendState{
 		transport: t.Upstream, spec: target.Spec,
 		peer:          upstream.Peer{Address: target.Address, Status: target.ReplicaStatus, OnConnect: target.OnConnect},
-		storedRequest: request, extraHeaders: extra,
+		storedRequest: request, extraHeaders: extraHeaders,
 		body:        upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()},
 		nextRequest: target.newOutboundRequest(request),
 	}

@@ -73,8 +73,8 @@ type minBodyRateGuard struct {
 	idleTimeout time.Duration
 
 	mu                sync.Mutex // guards all below
-	windowStartAt     time.Time  // start of the rate measurement
-	bytesBeforeWindow int64      // excluded from the rate
+	windowStartedAt   time.Time  // start of the rate measurement
+	bytesBeforeWindow int64      // body bytes read before windowStartedAt; excluded from the rate
 	lastReadAt        time.Time  // time of the previous read
 	deadlineSetAt     time.Time  // when the current deadline was set; zero: none
 	isStopped         bool
@@ -90,13 +90,13 @@ func (l *minBodyRateGuard) setReadDeadline(bytesRead int64) {
 	now := time.Now()
 	// A pause restarts the measurement, because a source such as a database dump may pause repeatedly.
 	if l.lastReadAt.IsZero() || now.Sub(l.lastReadAt) > l.idleTimeout/2 {
-		l.windowStartAt, l.bytesBeforeWindow = now, bytesRead
+		l.windowStartedAt, l.bytesBeforeWindow = now, bytesRead
 	}
 	l.lastReadAt = now
 	if l.isStopped || now.Sub(l.deadlineSetAt) < min(time.Second, l.idleTimeout/4) { // avoid a deadline update per read
 		return
 	}
-	if l.controller.SetReadDeadline(bodyrate.Deadline(l.windowStartAt, now, bytesRead-l.bytesBeforeWindow,
+	if l.controller.SetReadDeadline(bodyrate.Deadline(l.windowStartedAt, now, bytesRead-l.bytesBeforeWindow,
 		l.idleTimeout)) == nil {
 		l.deadlineSetAt = now
 	}
@@ -117,13 +117,15 @@ func (l *minBodyRateGuard) stop() {
 
 // These limits apply when a response begins before the request body has been read. See decideKeepAlive.
 const (
-	// bodyDrainTimeout is how long to wait for the body's reader to stop, or for the remaining bytes to
-	// arrive.
+	// bodyDrainTimeout is how long the edge itself waits for the remaining bytes of a body, or for the
+	// goroutine that uploads it to stop, before it gives up on reusing the connection.
 	bodyDrainTimeout = 100 * time.Millisecond
-	// readerStopTimeout is how long the reader of a body may take to notice a request to stop.
+	// readerStopTimeout is how long the goroutine that uploads a body may take to exit after it was
+	// interrupted.
 	readerStopTimeout = 5 * time.Second
-	// discardTimeout is how long the server may take to discard the rest of a body.
-	discardTimeout = 30 * time.Second
+	// serverDiscardTimeout is how long the HTTP server may take to discard the rest of a body after the
+	// response.
+	serverDiscardTimeout = 30 * time.Second
 	// maxDiscardBytes is how much of an unread body net/http discards after a response.
 	maxDiscardBytes = 256 << 10
 )
@@ -142,19 +144,20 @@ func (x *exchange) decideKeepAlive(status int) {
 	unreadBytes := x.inbound.ContentLength - x.bodyBytesRead.Load()
 	switch {
 	case x.bodyTooSlow.Load(), x.bodyUnreadable.Load(), unreadBytes > maxDiscardBytes:
-	case x.bodyBytesRead.Load() == 0 && x.inboundInfo.Header["Expect"] != nil: // the caller is waiting for 100 Continue
+	case x.bodyBytesRead.Load() == 0 && x.inboundHeaderInfo.Header["Expect"] != nil:
+		// the caller is waiting for 100 Continue
 	case x.inbound.ContentLength >= 0 && serve.CanDiscardBody(x.inbound):
 		x.serverDiscardsBody = true
 		return
-	case x.drainBody(status):
+	case x.tryDrainBody(status):
 		return
 	}
 	x.respHeader.Set("Connection", "close")
 }
 
-// drainBody reads the request body to its end and reports whether that succeeded. It gives up after a short
+// tryDrainBody reads the request body to its end and reports whether that succeeded. It gives up after a short
 // time, and does not try if the call looks like a bidirectional stream.
-func (x *exchange) drainBody(status int) bool {
+func (x *exchange) tryDrainBody(status int) bool {
 	if _, hasContentLength := x.respHeader["Content-Length"]; !hasContentLength && status == http.StatusOK &&
 		x.inbound.ContentLength < 0 {
 		return false // neither side has declared a length: each may be waiting for the other
@@ -206,11 +209,12 @@ func (x *exchange) finishBody() {
 	if x.serverDiscardsBody && !x.bodyComplete.Load() {
 		serve.StopReading(x.inbound)
 		if x.waitForBodyReader(readerStopTimeout) {
-			serve.DiscardBody(x.inbound, discardTimeout)
+			serve.DiscardBody(x.inbound, serverDiscardTimeout)
 			return
 		}
 	}
 	if x.inbound.ProtoMajor == 1 && !x.bodyComplete.Load() {
+		// A deadline in the past interrupts a blocked read.
 		_ = x.controller.SetReadDeadline(time.Unix(1, 0)) // fails on an upgraded connection, which has no body
 	}
 	_ = x.body.Close()

@@ -280,6 +280,7 @@ func (d deadlineRecorder) SetReadDeadline(t time.Time) error {
 
 func (d deadlineRecorder) Unwrap() http.ResponseWriter { return d.ResponseWriter }
 
+// recordDeadlines makes the proxy record the read deadlines that it sets, for deadlineWasSetAndCleared.
 func (p *testProxy) recordDeadlines() {
 	innerHandler := p.handler
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -39,6 +39,7 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 		conn, backlogFull, err := f.dialReplica(ctx, x)
 		if err == nil {
 			x.lease.MarkReached()
+			// The argument says whether earlier dial timeouts delayed this connection.
 			x.lease.MarkConnected(x.dialTimeoutCount > 0)
 			if x.waitedForReplica {
 				x.restartHeaderTimeout()

@@ -26,7 +26,7 @@ func FuzzFields(f *testing.F) {
 		if err != nil {
 			t.Skip()
 		}
-		x := &exchange{inboundInfo: header.Request{
+		x := &exchange{inboundHeaderInfo: header.Request{
 			Header: received.Header, Host: received.Host, PeerIP: "203.0.113.5", FromTrustedProxy: fromTrustedProxy,
 			Prefix: "/function/f",
 		}}

@@ -84,20 +84,23 @@ type Call struct {
 	ResponseTruncated *bool
 }
 
-// exchange holds the state of a Call in progress.
+// exchange holds the state of a Call in progress. All fields with "body" in their name refer to the request
+// body.
 type exchange struct {
 	Call
-	inboundInfo        header.Request
-	rewriter           header.LocationRewriter
-	respHeader         http.Header // sent to the caller
-	lease              *replica.Lease
-	reusePolicy        upstream.ReusePolicy // ReuseAny: may be retried; ReuseNever: is being retried
-	idleMonitor        *streamIdleMonitor   // nil if the stream always counts as load
-	refusingReplicas   []string             // incarnation keys of replicas that refused the connection
-	waitedForReplica   bool                 // the header timeout must restart after connecting
-	dialTimeoutCount   int                  // consecutive timeouts on the current replica
-	callerIdleTimeout  time.Duration        // function.Never disables it
-	inbound            *http.Request
+	inboundHeaderInfo header.Request // input to the header forwarding rules
+	rewriter          header.LocationRewriter
+	respHeader        http.Header // sent to the caller
+	lease             *replica.Lease
+	// reusePolicy also tracks retries: with ReuseAny the request may be retried, and with ReuseNever it is
+	// being retried.
+	reusePolicy        upstream.ReusePolicy
+	idleMonitor        *streamIdleMonitor       // nil if the stream always counts as load
+	refusingReplicas   []string                 // incarnation keys of replicas that refused the connection
+	waitedForReplica   bool                     // the header timeout must restart after connecting
+	dialTimeoutCount   int                      // consecutive dial timeouts on the current replica
+	callerIdleTimeout  time.Duration            // see Forwarder.CallerIdleTimeout; function.Never disables it
+	inbound            *http.Request            // the caller's request
 	trailer            http.Header              // request trailers to forward; see declaredTrailers
 	disconnectWatch    serve.Watch              // detects a caller's disconnect, where possible
 	writer             deadlineWriter           // used for HTTP/1 callers only
@@ -192,12 +195,14 @@ func (x *exchange) initHeaderRewriting(r *http.Request) {
 	spec := function.Spec()
 	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
-	x.inboundInfo = header.Request{
+	x.inboundHeaderInfo = header.Request{
 		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: x.KeepForwardedHeaders,
 		Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
-	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.inboundInfo.ProxyPrefix(), FixPaths: spec.FixPaths}
+	x.rewriter = header.LocationRewriter{
+		Host: r.Host, ProxyPrefix: x.inboundHeaderInfo.ProxyPrefix(), FixPaths: spec.FixPaths,
+	}
 	if x.Prefix != header.RootPrefix {
 		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
@@ -205,7 +210,7 @@ func (x *exchange) initHeaderRewriting(r *http.Request) {
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
-	return header.UpstreamHost(x.lease.Function.Spec(), x.inboundInfo.Host, x.lease.Address)
+	return header.UpstreamHost(x.lease.Function.Spec(), x.inboundHeaderInfo.Host, x.lease.Address)
 }
 
 // startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.

@@ -35,6 +35,8 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 		f.writeError(w, x, x.failureCause(ctx, err))
 		return
 	}
+	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
+	// read.
 	if err := f.relayResponse(w, resp, func() int { return 0 }); err != nil {
 		x.abortResponse(err)
 	}
@@ -51,7 +53,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 	})
 	for {
 		// net/http does not report when it has connected, so release the permit that limits concurrent dials
-		// now.
+		// now. Passing true (the dial was delayed) keeps that limit from being raised.
 		x.lease.MarkConnected(true)
 		path := x.Path
 		if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host

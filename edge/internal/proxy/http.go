@@ -22,6 +22,7 @@ func (f *Forwarder) serveHTTP(w http.ResponseWriter, r *http.Request, x *exchang
 		defer x.startHeaderTimer(cancel)()
 		ctx = bodyCtx
 	}
+	// Repeat for as long as attemptRequest asks for a retry.
 	for f.attemptRequest(ctx, w, r, x) {
 	}
 }
@@ -81,6 +82,7 @@ func (f *Forwarder) attemptRequest(
 	}
 	reusable = finishUpload()
 	if x.qualifiesForEventLoop(resp) {
+		// Let the HTTP server pass this connection to the event loop for its next requests.
 		serve.MarkDetachable(r)
 	}
 	return false
@@ -94,7 +96,9 @@ func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
 		x.reusePolicy = upstream.ReuseNever
 		return true
 	}
-	return x.awaitShutdownNotice(ctx) && x.failOver(err, false) == nil
+	// Fail over only from a replica that is shutting down. false means that its accept backlog was not the
+	// cause.
+	return x.confirmReplicaShutdown(ctx) && x.failOver(err, false) == nil
 }
 
 // maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
@@ -108,9 +112,9 @@ const (
 	shutdownPollInterval  = 5 * time.Millisecond
 )
 
-// awaitShutdownNotice reports whether the replica is shutting down. It waits up to shutdownNoticeTimeout for the
-// function table to show that.
-func (x *exchange) awaitShutdownNotice(ctx context.Context) bool {
+// confirmReplicaShutdown reports whether the replica is shutting down. It blocks for up to
+// shutdownNoticeTimeout to let the function table show that.
+func (x *exchange) confirmReplicaShutdown(ctx context.Context) bool {
 	if !x.lease.Usable() {
 		return true
 	}
@@ -249,8 +253,8 @@ func (x *exchange) contentLength() int64 {
 
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
-	x.inboundInfo.YieldFields(yield)
-	if header.ContainsToken(x.inboundInfo.Header["Te"], "trailers") {
+	x.inboundHeaderInfo.YieldFields(yield)
+	if header.ContainsToken(x.inboundHeaderInfo.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }
@@ -260,7 +264,7 @@ func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 func (x *exchange) declaredTrailers() http.Header {
 	var trailers http.Header
 	for name := range x.inbound.Trailer {
-		if x.inboundInfo.ShouldForward(name) {
+		if x.inboundHeaderInfo.ShouldForward(name) {
 			if trailers == nil {
 				trailers = http.Header{}
 			}

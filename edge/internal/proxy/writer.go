@@ -73,7 +73,7 @@ type http2TimeoutWriter struct {
 	timeout        time.Duration
 	writeStartedAt atomic.Int64 // Unix nanoseconds; 0 if no write is in progress
 
-	mu        sync.Mutex  // guards timer
+	mu        sync.Mutex  // guards timer and isStopped
 	timer     *time.Timer // nil before the first write and after the end
 	isStopped bool
 }
@@ -93,6 +93,7 @@ func (w *http2TimeoutWriter) checkStalled() {
 	if startedAt := w.writeStartedAt.Load(); startedAt != 0 {
 		remaining -= time.Since(time.Unix(0, startedAt))
 		if remaining <= 0 {
+			// A deadline in the past interrupts the blocked write and resets the stream.
 			_ = w.controller.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
 			return
 		}

@@ -14,8 +14,8 @@ import (
 type addressOwner struct {
 	namespace             string
 	isTrusted             bool   // a replica of a Trusted function, or a job run
-	systemNamespace       string // the namespace of SlimFaas; empty with an older scaler
-	trustsOtherNamespaces bool   // namespaces trust each other
+	systemNamespace       string // the namespace that SlimFaas runs in; empty if the scaler is too old to publish it
+	trustsOtherNamespaces bool   // the installation treats callers from any namespace as internal
 }
 
 // addAddresses indexes the addresses of a snapshot's replicas. s.mu must be held.

@@ -53,6 +53,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 		if r == nil {
 			return nil, false
 		}
+		// true enforces the warm-up limit and admits only one trial call to a suspected replica.
 		if lease, ok := f.leaseIfWithinLimits(r, kind, true); ok {
 			return lease, true
 		}
@@ -71,9 +72,10 @@ func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bo
 	return nil, false
 }
 
-// leaseIfWithinLimits leases r if its limits allow. It counts the call before checking that r is still
-// usable, so that a draining replica gets no call after it was reported with zero open calls.
-func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmup bool) (*Lease, bool) {
+// leaseIfWithinLimits leases r if its limits allow. If enforceWarmupAndTrial is false, it ignores the warm-up
+// limit and admitTrial. It counts the call before checking that r is still usable, so that a draining replica
+// gets no call after it was reported with zero open calls.
+func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmupAndTrial bool) (*Lease, bool) {
 	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
@@ -88,7 +90,7 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmup
 	}
 	call, openCalls := f.load.BeginCall(&r.state.load, kind)
 	if !r.state.isUsable() ||
-		enforceWarmup && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
+		enforceWarmupAndTrial && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
 		call.End()
 		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
@@ -162,6 +164,7 @@ func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Repl
 	return best
 }
 
+// isSuspected reports whether the replica is currently avoided as possibly faulty. See failureThreshold.
 func (r *Replica) isSuspected() bool {
 	suspectedUntil := r.state.suspectedUntil.Load()
 	return suspectedUntil != 0 && time.Now().UnixNano() < suspectedUntil

@@ -13,7 +13,7 @@ import (
 // cap starts at 1, doubles after each fast dial, and is removed at uncapThreshold. The zero value has no cap.
 type dialLimiter struct {
 	limit          atomic.Int32 // maximum concurrent dials; 0 means no cap, and dials are not counted
-	permitsInUse   atomic.Int32
+	permitsInUse   atomic.Int32 // dials in progress that count against limit
 	lastTimeoutAt  atomic.Int64 // Unix nanoseconds
 	endedCallCount atomic.Uint32
 	backlogFreed   notify.Signal // a call has ended, so the replica may accept a connection now
@@ -22,9 +22,9 @@ type dialLimiter struct {
 const (
 	// uncapThreshold is the value at which the growing cap is removed.
 	uncapThreshold = 32
-	// callsPerSkippedSignal makes one in this many ended calls not signal backlogFreed, so that other edges
-	// get a chance to use the freed backlog entry.
-	callsPerSkippedSignal = 4
+	// skipEveryNthSignal is how often the backlogFreed signal is skipped: every fourth call that ends wakes
+	// no waiting dialer, so that other edges get a chance to use the freed backlog entry.
+	skipEveryNthSignal = 4
 	// timeoutReportWindow is how long a replica is reported as full or unreachable after a dial timeout.
 	timeoutReportWindow = time.Minute
 )
@@ -66,9 +66,9 @@ func (d *dialLimiter) raiseLimit() {
 	d.limit.CompareAndSwap(limit, newLimit) // a concurrent timeout or raise takes precedence
 }
 
-// onCallEnded wakes one waiting dialer, except once in every callsPerSkippedSignal calls.
+// onCallEnded wakes one waiting dialer, except on every Nth call (see skipEveryNthSignal).
 func (d *dialLimiter) onCallEnded() {
-	if d.endedCallCount.Add(1)%callsPerSkippedSignal != 0 {
+	if d.endedCallCount.Add(1)%skipEveryNthSignal != 0 {
 		d.backlogFreed.Send()
 	}
 }
@@ -127,9 +127,10 @@ func (r *Replica) timedOutRecently() bool {
 		r.state.refusingSince.Load() == 0
 }
 
-// ReplicasWithFullAcceptBacklog lists the replicas that this edge has reached before, and whose dials have
-// lately timed out.
-func (f *Function) ReplicasWithFullAcceptBacklog() (names []string) {
+// ReplicasWithRecentDialTimeouts lists the replicas that this edge has reached before, and to which a dial
+// has timed out within timeoutReportWindow. Their accept backlog was probably full. Unlike with
+// HasFullAcceptBacklog, it does not matter whether their dials are still capped.
+func (f *Function) ReplicasWithFullAcceptBacklog /*→ReplicasWithRecentDialTimeouts*/ () (names []string) {
 	for _, r := range f.Replicas() {
 		if r.timedOutRecently() && r.wasReached() {
 			names = append(names, r.Name)

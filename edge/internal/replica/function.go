@@ -37,7 +37,7 @@ type Function struct {
 	// Outcomes remembers how the most recent calls ended.
 	Outcomes counters.Outcomes
 
-	slots slotPool // for NumberParallelRequestSync
+	slots slotPool // enforces the function-wide limit on sync calls (NumberParallelRequestSync)
 
 	mu sync.Mutex // guards writers of snapshot and the fields below
 	// replicaStates is keyed by incarnationKey.
@@ -207,6 +207,7 @@ func (f *Function) applyRecord(rec *wire.FunctionRecord, spec *function.Specific
 	f.rebuildSnapshot(rec, spec)
 }
 
+// addHint makes r available until expiresAt, unless a record has recently removed it.
 func (f *Function) addHint(r *wire.Replica, expiresAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -244,6 +245,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	}
 	newSnapshot.history = oldSnapshot.history.withRecord(rec, time.Now())
 	newStates := map[string]*replicaState{}
+	// addReplica adds r to the new snapshot. sourceHint is nil if r comes from the record.
 	addReplica := func(r *wire.Replica, sourceHint *replicaHint) {
 		key := incarnationKeyOf(r)
 		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || newStates[key] != nil {

@@ -18,7 +18,7 @@ type Replica struct {
 	Port          int    // the replica's first port, which receives the calls
 	Address       string // host:port; for a worker, see ParseWorkerAddress
 	State         wire.ReplicaState
-	Probe         *wire.Probe
+	Probe         *wire.Probe // the readiness probe
 	StartupProbe  *wire.Probe // must succeed before Probe is tried; may be nil
 	IsHinted      bool        // announced by a scaler, but not in the function table yet
 	state         *replicaState
@@ -36,25 +36,25 @@ const (
 // creates a new Replica value, and they all point to the same replicaState. Times are in Unix nanoseconds.
 type replicaState struct {
 	load                 load.Replica
-	slots                slotPool // for NumberParallelRequestPerPodSync
+	slots                slotPool // enforces the per-replica limit on sync calls (NumberParallelRequestPerPodSync)
 	dialLimiter          dialLimiter
 	routingMode          atomic.Int32
 	passedStartupProbe   atomic.Bool
 	passedReadinessProbe atomic.Bool  // as run by this edge
 	everUsable           atomic.Bool  // ensures that markUsable runs only once
-	wasReady             atomic.Bool  // once set, this edge's own probe no longer counts
-	isWarmingUp          atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
+	wasReady             atomic.Bool  // was ready in the function table; this edge's own probe no longer counts
+	isWarmingUp          atomic.Bool  // first replica after a cold start; see Function.warmupLimit
 	warmupResponseCount  atomic.Int32 // counted while isWarmingUp
-	openProbes           atomic.Int32
+	openProbes           atomic.Int32 // probes by this edge that are in progress
 	usableSince          atomic.Int64
 	slowStartSince       atomic.Int64 // start of its traffic ramp-up; 0 once that is over
 
-	refusingSince      atomic.Int64 // start of the current run of refused connections, or 0
+	refusingSince      atomic.Int64 // start of the current series of refused connections, or 0
 	lastRefusalAt      atomic.Int64
 	everConnected      atomic.Bool  // has accepted a connection from this edge
 	firstDialTimeoutAt atomic.Int64 // when a dial first timed out, or 0
 	suspectedUntil     atomic.Int64 // avoided as possibly faulty until then; 0 if not suspected
-	suspicionCount     atomic.Int32 // consecutive suspicions
+	suspicionCount     atomic.Int32 // consecutive periods of being avoided; each lasts twice as long
 	failureCount       atomic.Int32 // consecutive calls that failed before a response
 
 	inRecord bool // listed in the function table, not just hinted; guarded by Function.mu

@@ -35,7 +35,7 @@ type Set struct {
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
-	hostIndex        atomic.Pointer[func() *hostTable] // lazily built; nil, or returns nil, without host names
+	hostIndex        atomic.Pointer[func() *hostTable] // builds the table on first use; nil or nil result: no host names
 	addressOwners    sync.Map                          // netip.Addr → []addressOwner; read without a lock
 	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
 

@@ -180,6 +180,8 @@ func equalSlots(a, b []*wire.Slots) bool {
 func (f *Function) slotUsage() (pools []*wire.Slots) {
 	functionLimit, replicaLimit := f.syncLimits()
 	pendingRequests := f.load.Pending()
+	// addPool reports one pool. Held is the number of slots that other edges cannot use, and Wanted is the
+	// number that this edge could use now.
 	addPool := func(replica, instance string, pool *slotPool, limit int, acceptsCalls bool) {
 		if limit <= 0 || !acceptsCalls {
 			pool.granted.Store(0)
@@ -196,6 +198,7 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 			pools = append(pools, usage)
 		}
 	}
+	// The function-wide pool has no replica name or instance, and always accepts calls.
 	addPool("", "", &f.slots, functionLimit, true)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -216,6 +219,7 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 // replicas are given back with the next report.
 func (s *Set) ApplySlotAssignment(assignment *wire.SlotOrder) {
 	affected := map[*Function]struct{}{}
+	// Each share grants a number of slots (Given) in the function's pool, or in that of one replica.
 	for _, grant := range assignment.GetShares() {
 		s.markSlotsChanged(grant.GetFunction())
 		f, ok := s.Get(grant.GetFunction())

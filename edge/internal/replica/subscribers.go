@@ -51,6 +51,7 @@ func (e *eventIndex) update(f *Function, oldSnapshot, newSnapshot *functionSnaps
 	e.countNamespace(f, newSnapshot)
 }
 
+// countNamespace moves f to the namespace of newSnapshot in the counts, or removes it if newSnapshot is nil.
 func (e *eventIndex) countNamespace(f *Function, newSnapshot *functionSnapshot) {
 	if e.functionCountByNamespace == nil {
 		e.functionCountByNamespace, e.namespaceOf = map[string]int{}, map[*Function]string{}

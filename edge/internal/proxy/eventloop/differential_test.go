@@ -262,6 +262,7 @@ func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 	})
 }
 
+// hasIncompleteBody reports whether a request summary from recordingReplica shows a truncated body.
 func hasIncompleteBody(request string) bool {
 	return strings.HasSuffix(request, "a body that breaks off")
 }

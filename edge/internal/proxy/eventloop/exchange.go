@@ -27,7 +27,7 @@ type exchange struct {
 	request *http.Request
 	// admission is the result of the routing and access checks.
 	admission     httpapi.RequestInfo
-	call          proxy.Call        // InitialLease is nil until the request is admitted and has a replica
+	proxyCall     proxy.Call        // InitialLease is nil until the request is admitted and has a replica
 	replicaConn   *upstream.RawConn // nil until the request is sent
 	unsentRequest []byte            // the part of the request that did not fit in the socket buffer
 	rawResponse   []byte            // bytes received from the replica so far
@@ -48,7 +48,7 @@ func (l *loop) beginExchange(c *callerConn, x *exchange) {
 	}
 	c.exchange, c.busyIndex = x, len(l.busyConns)
 	l.busyConns = append(l.busyConns, c)
-	x.rawRequest, x.rawResponse, x.unsentRequest, x.call.InitialLease = x.rawRequest[:0], x.rawResponse[:0], nil, nil
+	x.rawRequest, x.rawResponse, x.unsentRequest, x.proxyCall.InitialLease = x.rawRequest[:0], x.rawResponse[:0], nil, nil
 	x.handOffAt = l.now.Add(partialReadTimeout)
 }
 
@@ -81,7 +81,7 @@ func (l *loop) readRequest(c *callerConn) {
 		return
 	// c.Begin marks the connection as busy, and fails if the server has closed it.
 	case n <= 0, c.exchange == nil && !c.Begin():
-		l.close(c)
+		l.closeConn(c)
 		return
 	}
 	c.maybeReadable = n == freeBytes || c.peerClosed
@@ -108,23 +108,24 @@ func (l *loop) readRequest(c *callerConn) {
 			x.request = l.API.AdmitSyncCall(x.codec.ResetResponseWriter(), r, &x.admission)
 		}
 	}
-	if x.request == nil || !l.sendRequest(c, matchesCachedHeader) {
+	if x.request == nil || !l.trySendRequest(c, matchesCachedHeader) {
 		l.handOff(c)
 	}
 }
 
-// sendRequest writes an admitted request to a replica. It returns false if the call must be handed off to a
-// goroutine.
-func (l *loop) sendRequest(c *callerConn, matchesCachedHeader bool) bool {
+// trySendRequest writes an admitted request to a replica. It returns false if the call must be handed off to
+// a goroutine. matchesCachedHeader means that the request has the same header as the connection's previous
+// one.
+func (l *loop) trySendRequest(c *callerConn, matchesCachedHeader bool) bool {
 	x := c.exchange
 	var ok bool
-	x.call, ok = l.Calls.TryBeginCall(x.request, &x.admission)
+	x.proxyCall, ok = l.Calls.TryBeginCall(x.request, &x.admission)
 	if !ok {
 		return false
 	}
 	var reuse upstream.ReusePolicy
-	l.writeBuf, reuse = x.codec.AppendRequest(l.writeBuf[:0], x.request, &x.call, matchesCachedHeader)
-	lease := x.call.InitialLease
+	l.writeBuf, reuse = x.codec.AppendRequest(l.writeBuf[:0], x.request, &x.proxyCall, matchesCachedHeader)
+	lease := x.proxyCall.InitialLease
 	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admission.ReceivedAt)
 	if conn == nil {
 		return false // dialing would block
@@ -183,7 +184,7 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 	l.connsByFD[x.replicaConn.FD] = nil
 	l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
 	x.replicaConn = nil
-	x.call.InitialLease.End()
+	x.proxyCall.InitialLease.End()
 	l.API.EndAdmittedCall(x.request, &x.admission, info.Status, info.BodyBytes)
 	l.completedCalls.Add(1)
 	method, fn := x.request.Method, x.admission.Function
@@ -192,7 +193,7 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 	n, errno := write(c.FD, l.writeBuf)
 	switch {
 	case errno != 0 && errno != syscall.EAGAIN:
-		l.close(c)
+		l.closeConn(c)
 		return
 	case n < len(l.writeBuf):
 		l.unregister(c)
@@ -221,7 +222,7 @@ func (l *loop) handOff(c *callerConn) {
 	case x == nil:
 		// There is no request in progress, so the server takes the connection back with no unparsed bytes.
 		c.Return(nil)
-	case x.call.InitialLease == nil:
+	case x.proxyCall.InitialLease == nil:
 		// The request was not admitted, so the server parses it again from the start.
 		c.Return(bytes.Clone(x.rawRequest))
 		exchangePool.Put(x)
@@ -237,11 +238,11 @@ func (l *loop) handOff(c *callerConn) {
 // resumeCall completes a call after a hand-off, on the HTTP server's goroutine for the connection.
 func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
 	if x.replicaConn != nil {
-		x.call.SentExchange = lo.Pool.ResumeAsExchange(x.replicaConn, x.unsentRequest, x.rawResponse)
+		x.proxyCall.SentExchange = lo.Pool.ResumeAsExchange(x.replicaConn, x.unsentRequest, x.rawResponse)
 	}
 	lo.API.ContinueAdmittedCall(w, r, &x.admission, func(
 		w http.ResponseWriter, r *http.Request, admission *httpapi.RequestInfo,
 	) {
-		lo.Calls.ContinueCall(w, r, admission, x.call)
+		lo.Calls.ContinueCall(w, r, admission, x.proxyCall)
 	})
 }

@@ -23,8 +23,11 @@ const (
 // server, which is called a hand-off.
 type callerConn struct {
 	*serve.DetachedConn
-	canceledCtx  context.Context // makes the routing and access checks fail instead of blocking
-	exchange     *exchange       // nil: the connection is idle
+	// canceledCtx is the context of the requests that the loop parses. It is already canceled, so a routing
+	// or access check that would have to wait fails at once, and the request is handed off. Other checks are
+	// unaffected.
+	canceledCtx  context.Context
+	exchange     *exchange // nil: the connection is idle
 	requestCache requestCache
 	busyIndex    int // index in loop.busyConns while exchange is set
 	// maybeReadable is set if data may have arrived since the last read. The poller is edge-triggered.
@@ -68,17 +71,20 @@ func (l *loop) run() {
 	waitStartedAt := time.Now()
 	lastExpiryCheckAt := waitStartedAt
 	l.usage.periodStartedAt = waitStartedAt
-	spareProcs := int32(runtime.GOMAXPROCS(0)) - 1 // leave one scheduler P for the rest of the program
+	// A P is the Go scheduler's right to run Go code, and there are GOMAXPROCS of them. A busy loop keeps its
+	// P while it waits for events, which is cheaper than releasing and reacquiring it for each short wait.
+	maxLoopsHoldingP := int32(runtime.GOMAXPROCS(0)) - 1 // leave one P for the rest of the program
 	for {
 		timeout := noTimeout
 		if len(l.busyConns) > 0 {
 			timeout = deadlineCheckInterval
 		}
-		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedCount.Load() <= spareProcs)
+		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedLoopCount.Load() <= maxLoopsHoldingP)
 		l.now = time.Now()
 		for i := range events {
 			l.handleEvent(events[i].fd(), events[i].isHangup())
 		}
+		// A wake-up means that new connections were assigned, or that the loop must shut down.
 		if woken && !l.registerIncoming() {
 			l.handOffAll()
 			return
@@ -89,8 +95,9 @@ func (l *loop) run() {
 		}
 		waitTime := l.now.Sub(waitStartedAt)
 		waitStartedAt = time.Now()
-		if l.usage.record(waitTime, waitStartedAt.Sub(l.now), waitStartedAt) {
-			spareProcs = int32(runtime.GOMAXPROCS(0)) - 1
+		// Rebalance at the end of each period over which utilization is measured.
+		if l.usage.recordAndCheckPeriodEnd(waitTime, waitStartedAt.Sub(l.now), waitStartedAt) {
+			maxLoopsHoldingP = int32(runtime.GOMAXPROCS(0)) - 1
 			l.rebalance(waitStartedAt)
 		}
 	}
@@ -100,7 +107,7 @@ func (l *loop) run() {
 // it is only a hint to try a read.
 func (l *loop) handleEvent(fd int, peerClosed bool) {
 	if fd >= len(l.connsByFD) || l.connsByFD[fd] == nil {
-		return // an idle connection to a replica, which the pool checks before the next use
+		return // an idle connection to a replica, which upstream.Pool checks before the next use
 	}
 	c := l.connsByFD[fd]
 	defer l.recoverPanic(c)
@@ -125,8 +132,8 @@ func (l *loop) recoverPanic(c *callerConn) {
 	}
 	l.Log.Error("panic serving call in event loop", "panic", panicValue, "stack", string(debug.Stack()))
 	if x := c.exchange; x != nil {
-		if x.call.InitialLease != nil {
-			x.call.InitialLease.End()
+		if x.proxyCall.InitialLease != nil {
+			x.proxyCall.InitialLease.End()
 		}
 		if x.replicaConn != nil {
 			l.connsByFD[x.replicaConn.FD] = nil
@@ -134,7 +141,7 @@ func (l *loop) recoverPanic(c *callerConn) {
 		}
 	}
 	if l.connsByFD[c.FD] == c {
-		l.close(c)
+		l.closeConn(c)
 	}
 }
 
@@ -144,6 +151,7 @@ func (l *loop) registerIncoming() bool {
 	incoming, shuttingDown := l.takeIncoming(l)
 	for _, c := range incoming {
 		if l.poller.Watch(c.FD) != nil {
+			// Give the connection back to the HTTP server; nil means that no bytes were read from it.
 			c.Return(nil)
 			continue
 		}
@@ -204,8 +212,9 @@ func (l *loop) unregister(c *callerConn) {
 	l.poller.Unwatch(c.FD)
 }
 
-// close closes a connection that has no call in progress.
-func (l *loop) close(c *callerConn) {
+// closeConn closes a caller's connection and discards its exchange, if it has one. The exchange's lease and
+// replica connection must already have been released.
+func (l *loop) closeConn(c *callerConn) {
 	l.takeExchange(c)
 	l.connsByFD[c.FD] = nil
 	c.Close()

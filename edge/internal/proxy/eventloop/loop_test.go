@@ -52,6 +52,7 @@ func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)
 	return l.Addr().String()
 }
 
+// serveScript serves one connection of a replica started by startScriptedReplica.
 func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
 	defer c.Close()
 	for reader := bufio.NewReader(c); ; {

@@ -38,8 +38,8 @@ type Options struct {
 // start when all are busy. It is safe for concurrent use.
 type Loops struct {
 	Options
-	goroutines   sync.WaitGroup
-	startedCount atomic.Int32
+	goroutines       sync.WaitGroup
+	startedLoopCount atomic.Int32
 
 	mu       sync.Mutex // guards the fields below
 	loops    []*loop
@@ -67,6 +67,7 @@ func (lo *Loops) assignConn(c *callerConn, targetLoop *loop) {
 		targetLoop = lo.pickLoop(time.Now())
 	}
 	if lo.isClosed || targetLoop == nil {
+		// Give the connection back to the HTTP server; nil means that no bytes were read from it.
 		c.Return(nil)
 		return
 	}
@@ -123,7 +124,7 @@ func (lo *Loops) startLoop() *loop {
 	}
 	l := newLoop(lo, p)
 	lo.loops = append(lo.loops, l)
-	if started := lo.startedCount.Add(1); started > 1 {
+	if started := lo.startedLoopCount.Add(1); started > 1 {
 		rest.EnsureProcs(int(started) + 1) // raise GOMAXPROCS, since each busy loop occupies a scheduler P
 	}
 	lo.goroutines.Go(l.run)
@@ -150,7 +151,7 @@ func (lo *Loops) Recall() {
 }
 
 // StartedCount returns the number of loops that have been started.
-func (lo *Loops) StartedCount() int { return int(lo.startedCount.Load()) }
+func (lo *Loops) StartedCount() int { return int(lo.startedLoopCount.Load()) }
 
 // CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if lo is
 // nil.

@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// supported reports whether event loops are available on this platform.
 const supported = true
 
 // poller is an epoll instance that implements upstream.Watcher. It must not be registered with Go's
 // netpoller, which would wake another thread for every event.
 type poller struct {
 	epollFD int
-	wakeFD  int // an eventfd
+	wakeFD  int // an eventfd that wake writes to, in order to interrupt wait
 	events  [256]event
 
 	mu     sync.RWMutex // guards closed, so that the descriptors are not used after close

@@ -22,7 +22,7 @@ type recordingReplica struct {
 	address string
 
 	mu                sync.Mutex // guards all below
-	requestsBeingRead int        // requests being read
+	requestsBeingRead int        // requests that have begun to arrive but are not recorded yet
 	requests          []string
 }
 
@@ -54,9 +54,11 @@ func (r *recordingReplica) serve(c net.Conn) {
 		if _, err := reader.Peek(1); err != nil {
 			return
 		}
-		r.record(1, "")
+		// A request has begun to arrive. Count it, so that takeRequests waits for it.
+		r.updateProgress(1, "")
 		request, response := r.readRequest(reader)
-		r.record(-1, request)
+		// The request has been read. Stop counting it, and record it.
+		r.updateProgress(-1, request)
 		if response == "" {
 			return
 		}
@@ -67,8 +69,8 @@ func (r *recordingReplica) serve(c net.Conn) {
 	}
 }
 
-// record adjusts the number of requests being read, and appends request unless it is empty.
-func (r *recordingReplica) record(beingReadDelta int, request string) {
+// updateProgress adjusts the number of requests being read, and appends request unless it is empty.
+func (r *recordingReplica) updateProgress(beingReadDelta int, request string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.requestsBeingRead += beingReadDelta
@@ -124,28 +126,35 @@ func (r *recordingReplica) readRequest(reader *bufio.Reader) (summary, response 
 	return fmt.Sprintf("%q %q %v", headerLines, body, request.Trailer), response
 }
 
-// cannedResponses maps a path to a raw response. The prefix "close " makes the recorder close the connection
+// cannedResponses maps a path to a raw response. The prefix "close " makes the replica close the connection
 // afterwards.
 var cannedResponses = map[string]string{}
 
 func init() {
 	const statusLine = "HTTP/1.1 200 OK\r\n"
 	for path, response := range map[string]string{
-		"/chunks":      statusLine + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n",
-		"/trailers":    statusLine + "Transfer-Encoding: chunked\r\nTrailer: X-Late\r\n\r\n1\r\na\r\n0\r\nX-Late: 1\r\n\r\n",
+		"/chunks":   statusLine + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n",
+		"/trailers": statusLine + "Transfer-Encoding: chunked\r\nTrailer: X-Late\r\n\r\n1\r\na\r\n0\r\nX-Late: 1\r\n\r\n",
+		// A trailer that the header did not declare.
 		"/unannounced": statusLine + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Late: 1\r\n\r\n",
 		"/none":        "HTTP/1.1 204 No Content\r\nX-A: 1\r\n\r\n",
-		"/same":        "HTTP/1.1 304 Not Modified\r\nEtag: 1\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\n",
-		"/empty":       statusLine + "Content-Length: 0\r\n\r\n",
-		"/to-the-end":  "close " + statusLine + "Content-Type: text/plain\r\n\r\nall of it",
-		"/close":       "close " + statusLine + "Connection: close\r\nContent-Length: 2\r\n\r\nhi",
-		"/kept":        statusLine + "Connection: keep-alive\r\nKeep-Alive: timeout=5\r\nContent-Length: 2\r\n\r\nhi",
-		"/kept-hop":    statusLine + "Connection: keep-alive, X-Hop\r\nX-Hop: 1\r\nContent-Length: 2\r\n\r\nhi",
-		"/kept-close":  "close " + statusLine + "Connection: keep-alive\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi",
-		"/broken":      "close " + statusLine + "Content-Length: 100\r\n\r\nhi",
+		// The resource is unchanged (304), so there is no body despite the Content-Length.
+		"/same":  "HTTP/1.1 304 Not Modified\r\nEtag: 1\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\n",
+		"/empty": statusLine + "Content-Length: 0\r\n\r\n",
+		// A body that ends when the connection closes.
+		"/to-the-end": "close " + statusLine + "Content-Type: text/plain\r\n\r\nall of it",
+		"/close":      "close " + statusLine + "Connection: close\r\nContent-Length: 2\r\n\r\nhi",
+		// The "/kept" responses have "Connection: keep-alive": alone, together with the name of a hop-by-hop
+		// field, and contradicted by "Connection: close".
+		"/kept":       statusLine + "Connection: keep-alive\r\nKeep-Alive: timeout=5\r\nContent-Length: 2\r\n\r\nhi",
+		"/kept-hop":   statusLine + "Connection: keep-alive, X-Hop\r\nX-Hop: 1\r\nContent-Length: 2\r\n\r\nhi",
+		"/kept-close": "close " + statusLine + "Connection: keep-alive\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi",
+		// A truncated body, and a body followed by a smuggled second response.
+		"/broken": "close " + statusLine + "Content-Length: 100\r\n\r\nhi",
 		"/too-long": "close " + statusLine +
 			"Content-Length: 2\r\n\r\nhiHTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled",
-		"/nonsense":    "close nonsense\r\n\r\n",
+		"/nonsense": "close nonsense\r\n\r\n",
+		// No response at all, then a truncated header, a truncated chunk, and an invalid chunk size.
 		"/gone":        "close ",
 		"/half-head":   "close " + statusLine + "Content-Le",
 		"/half-chunks": "close " + statusLine + "Transfer-Encoding: chunked\r\n\r\n5\r\nhi",
@@ -153,10 +162,12 @@ func init() {
 		"/switched":    "close HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n",
 		"/continue":    "HTTP/1.1 100 Continue\r\n\r\n" + statusLine + "Content-Length: 2\r\n\r\nhi",
 		"/hints":       "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + statusLine + "Content-Length: 2\r\n\r\nhi",
+		// An unusual status, and unusual field names and values.
 		"/odd": "HTTP/1.1 299 Fine\r\nx-a:  1 \r\nX-A: 2\r\nX_B: 3\r\nX C: 4\r\nSet-Cookie: a=1\r\n" +
 			"Set-Cookie: b=2\r\nDate: today\r\nContent-Length: 0\r\n\r\n",
 		"/large":    statusLine + "Content-Length: 9000\r\n\r\n" + strings.Repeat("large ", 1500),
 		"/redirect": "HTTP/1.1 302 Found\r\nLocation: /there\r\nContent-Length: 0\r\n\r\n",
+		// Fields that the edge reserves for itself, drops, or may set itself.
 		"/ours": statusLine + "SlimFaas-Element-Id: 1\r\nAlt-Svc: h3\r\nKeep-Alive: 1\r\nAccess-Control-Allow-Origin: x\r\n" +
 			"Content-Length: 0\r\n\r\n",
 	} {

@@ -14,8 +14,8 @@ type requestCache struct {
 
 var hashSeed = maphash.MakeSeed()
 
-// store caches a finished exchange if its header repeats the previous one, and returns it to the pool
-// otherwise.
+// store caches a finished exchange if its header repeats the previous one. Otherwise it puts the exchange
+// back into exchangePool.
 func (c *requestCache) store(x *exchange) {
 	headerHash := maphash.Bytes(hashSeed, x.rawRequest[:x.headerLen])
 	if headerHash != c.headerHash {

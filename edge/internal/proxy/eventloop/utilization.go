@@ -15,27 +15,27 @@ type utilization struct {
 	lastPeriod       atomic.Pointer[period]
 }
 
-// period is a completed measurement that lasted at least periodLength.
+// period is a completed measurement that lasted at least measurementPeriod.
 type period struct {
 	endedAt      time.Time
 	busyFraction float64
 }
 
 const (
-	// periodLength is short, so that a burst of calls gets another loop before the burst is over.
-	periodLength = 25 * time.Millisecond
+	// measurementPeriod is short, so that a burst of calls gets another loop before the burst is over.
+	measurementPeriod = 25 * time.Millisecond
 	// maxWaitHoldingP is how long a loop may wait for events without releasing its P (the Go scheduler's
 	// right to run Go code) to other goroutines. It also caps each sample of avgWait.
 	maxWaitHoldingP = 5 * time.Millisecond
 )
 
-// record adds one iteration's waiting and working time, and reports whether that completed a period.
-func (u *utilization) record(waitTime, workTime time.Duration, now time.Time) (periodEnded bool) {
+// recordAndCheckPeriodEnd adds one iteration's waiting and working time, and reports whether that completed a period.
+func (u *utilization) recordAndCheckPeriodEnd(waitTime, workTime time.Duration, now time.Time) (periodEnded bool) {
 	u.avgWait += (min(waitTime, maxWaitHoldingP) - u.avgWait) / 16
 	u.avgWork += (workTime - u.avgWork) / 16
 	u.periodWorkTime += workTime
 	elapsed := now.Sub(u.periodStartedAt)
-	if elapsed < periodLength {
+	if elapsed < measurementPeriod {
 		return false
 	}
 	u.lastPeriod.Store(&period{endedAt: now, busyFraction: float64(u.periodWorkTime) / float64(elapsed)})
@@ -50,7 +50,7 @@ func (u *utilization) shouldHoldP() bool { return u.avgWait < 4*u.avgWork }
 // busyFraction returns the result of the last period, or 0 if that is stale because the loop has had no
 // events.
 func (u *utilization) busyFraction(now time.Time) float64 {
-	if last := u.lastPeriod.Load(); last != nil && now.Sub(last.endedAt) < 2*periodLength {
+	if last := u.lastPeriod.Load(); last != nil && now.Sub(last.endedAt) < 2*measurementPeriod {
 		return last.busyFraction
 	}
 	return 0

@@ -83,16 +83,16 @@ func checkDialAddress(_, address string, _ syscall.RawConn) error {
 	return nil
 }
 
-// peeker checks a connection for pending input without blocking or consuming it. It runs once or twice per
+// idleChecker checks a connection for pending input without blocking or consuming it. It runs once or twice per
 // request and does not allocate.
-type peeker struct {
+type idleChecker struct {
 	rawConn syscall.RawConn // nil if the connection has no descriptor
 	peekFD  func(fd uintptr)
 	buf     [1]byte
 	peekErr error
 }
 
-func (p *peeker) init(conn net.Conn) {
+func (p *idleChecker) init(conn net.Conn) {
 	if secureConn, ok := conn.(tlsConn); ok {
 		conn = secureConn.NetConn()
 	}
@@ -105,7 +105,7 @@ func (p *peeker) init(conn net.Conn) {
 }
 
 // isIdle reports whether the connection has neither unexpected data nor a pending EOF.
-func (p *peeker) isIdle() bool {
+func (p *idleChecker) isIdle() bool {
 	if p.rawConn == nil {
 		return true
 	}

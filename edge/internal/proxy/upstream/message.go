@@ -66,6 +66,7 @@ func (e *Encoder) appendRequest(b []byte, h RequestHeader, singleUse bool) []byt
 	return b
 }
 
+// appendRequestStart appends the request line, and the Host, Upgrade and body framing fields.
 func appendRequestStart(b []byte, h RequestHeader) []byte {
 	b = append(b, h.Method...)
 	b = append(b, ' ')

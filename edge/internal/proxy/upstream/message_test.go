@@ -53,8 +53,8 @@ func TestRequestHeaderEncoding(t *testing.T) {
 	}
 }
 
-// FuzzHead checks that no target or field value can add a line to the request header or split its request
-// line.
+// FuzzHead checks that no target or field value can add a line to the request header (the "head") or split
+// its request line.
 func FuzzHead(f *testing.F) {
 	f.Add("/a?b", "value")
 	f.Add("/a HTTP/1.1\r\nX: y\r\n\r\nGET /b", "v\r\nX: y")
@@ -262,7 +262,7 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 	first.Release(&http.Response{})
 	server.CloseClientConnections()
 	testkit.Eventually(t, 5*time.Second, "the close is visible on the idle connection", func() bool {
-		return !first.peeker.isIdle()
+		return !first.idleChecker.isIdle()
 	})
 	if fresh := getConn(); fresh.wasReused {
 		t.Error("the pool returned a connection that the function had closed")

@@ -51,11 +51,11 @@ type Pool struct {
 	unreliableUntil map[string]time.Time
 }
 
-// idleConn is a pooled connection. Exactly one of conn and raw is set.
+// idleConn is a pooled connection. Exactly one of conn and rawConn is set.
 type idleConn struct {
 	conn      *Conn
-	raw       *RawConn
-	watcher   Watcher // polls raw
+	rawConn   *RawConn
+	watcher   Watcher // the event loop's poller with which rawConn is registered; nil for conn
 	idleSince time.Time
 }
 
@@ -63,7 +63,7 @@ func (c idleConn) close() {
 	if c.conn != nil {
 		_ = c.conn.Close()
 	} else {
-		c.raw.Close()
+		c.rawConn.Close()
 	}
 }
 
@@ -98,6 +98,7 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 	for reuse != ReuseNever {
 		var pooled idleConn
 		var found bool
+		// The nil Watcher selects a connection that Go's netpoller polls, if there is one.
 		pooled, found, singleUse = p.takeIdle(address, reuse, nil)
 		if !found {
 			break
@@ -109,7 +110,7 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 		if pooled.conn != nil {
 			return pooled.conn, nil
 		}
-		if c, err := p.toNetConn(pooled.raw); err == nil {
+		if c, err := p.toNetConn(pooled.rawConn); err == nil {
 			return c, nil
 		}
 	}
@@ -131,9 +132,9 @@ func (p *Pool) isUsable(pooled idleConn, now time.Time) bool {
 		return false
 	}
 	if pooled.conn != nil {
-		return pooled.conn.Buffered() == 0 && pooled.conn.peeker.isIdle()
+		return pooled.conn.Buffered() == 0 && pooled.conn.idleChecker.isIdle()
 	}
-	return pooled.watcher.IsIdle(pooled.raw.FD)
+	return pooled.watcher.IsIdle(pooled.rawConn.FD)
 }
 
 // takeIdle removes the most recently used idle connection, preferring one that watcher already polls (nil
@@ -245,25 +246,25 @@ type Conn struct {
 	pool            *Pool
 	address         string
 	reader          *bufio.Reader
-	peeker          peeker
-	prefetched      []byte    // received while it was a RawConn; read first
-	readDeadline    time.Time // zero: none
+	idleChecker     idleChecker // checks that the socket is still usable when it leaves the pool
+	prefetched      []byte      // response bytes that the event loop had already read; consumed first
+	readDeadline    time.Time   // zero: none
 	maxHeaderBytes  int
 	headerBytesLeft int // what remains of maxHeaderBytes for the current response
 	readingHeader   bool
-	headerErr       error  // the last read error while readingHeader
-	wasReused       bool   // has carried an earlier request
-	singleUse       bool   // sends "Connection: close"
-	method          string // of the last request
-	offeredUpgrade  string // Upgrade field of the last request
-	trailer         http.Header
+	headerErr       error       // the last read error while readingHeader
+	wasReused       bool        // has carried an earlier request
+	singleUse       bool        // sends "Connection: close"
+	method          string      // of the last request
+	offeredUpgrade  string      // Upgrade field of the last request
+	trailer         http.Header // trailers of the last request
 	encoder         Encoder
 }
 
 func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
 	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeaderBytes}
 	c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
-	c.peeker.init(netConn)
+	c.idleChecker.init(netConn)
 	return c
 }
 

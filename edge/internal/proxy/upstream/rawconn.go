@@ -47,9 +47,9 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now t
 			pooled.close()
 			continue
 		case pooled.watcher == watcher:
-			return pooled.raw
+			return pooled.rawConn
 		case pooled.conn == nil:
-			pooled.watcher.Unwatch(pooled.raw.FD)
+			pooled.watcher.Unwatch(pooled.rawConn.FD)
 		default:
 			// The pool dials only TCP, so the assertion holds.
 			fd, err := serve.DuplicateSocket(pooled.conn.Conn.(syscall.Conn))
@@ -57,20 +57,20 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now t
 			if err != nil {
 				return nil
 			}
-			pooled.raw = &RawConn{FD: fd, address: address}
+			pooled.rawConn = &RawConn{FD: fd, address: address}
 		}
-		pooled.raw.watcher = watcher
-		if watcher.Watch(pooled.raw.FD) != nil {
-			pooled.raw.Close()
+		pooled.rawConn.watcher = watcher
+		if watcher.Watch(pooled.rawConn.FD) != nil {
+			pooled.rawConn.Close()
 			return nil
 		}
-		return pooled.raw
+		return pooled.rawConn
 	}
 }
 
 // PutRaw returns a connection to the pool after its response has been fully read.
 func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
-	p.putIdle(rawConn.address, idleConn{raw: rawConn, watcher: rawConn.watcher, idleSince: now})
+	p.putIdle(rawConn.address, idleConn{rawConn: rawConn, watcher: rawConn.watcher, idleSince: now})
 }
 
 // ResumeAsExchange converts a RawConn with a request in flight into an Exchange, for blocking use. unsent is
