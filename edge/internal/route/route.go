@@ -14,7 +14,9 @@ import (
 // Family identifies a group of routes that share a handler.
 type Family uint8
 
-// The route families. See patterns for their paths. A request of the family Unknown gets 404.
+// The route families. Most are named after their path: Savings is /savings, for example, and Home is /. A
+// plural name lists or addresses all items, and its singular addresses one. See patterns for the exact paths.
+// A request of the family Unknown gets 404.
 const (
 	Unknown Family = iota
 	Function
@@ -39,10 +41,10 @@ const (
 	DeadLetters
 	AllDeadLetters
 	WorkerNames
-	WorkerName
-	Activity
-	History
-	Savings
+	WorkerName // delete one of the function names that workers have registered
+	Activity   // a function's recent async attempts and event deliveries
+	History    // statistics over time
+	Savings    // what scaling to zero has saved
 	Health
 	Ready
 	Metrics
@@ -86,7 +88,7 @@ type Route struct {
 	// RoutedByHost is true if the request was routed by a function's own host name (SlimFaas/Host).
 	RoutedByHost bool
 
-	rawPath string // as sent
+	rawPath string // the whole path as sent, still percent-encoded
 }
 
 // pattern describes the paths and access rules of a family. A matching path has these segments, in order: the
@@ -100,12 +102,12 @@ type pattern struct {
 	params          int
 	suffix          string // an optional literal segment after the parameters
 	tail            bool
-	noTrailingSlash bool
+	noTrailingSlash bool // the path must be exactly "/" + literal
 	methods         []string
 	anyOtherMethod  bool // also allow unlisted methods, except CONNECT and TRACE
 	operator        bool // operators only
 	servedByQueue   bool // forwarded to the queue's leader
-	callsFunction   bool // Name is a function, whose path visibility controls access
+	callsFunction   bool // Route.Name is a function, which declares each of its paths public or private
 	noCORS          bool // never send CORS headers
 	requiresKey     bool // external callers need an API key, if keys are configured
 	accessesData    bool // EDGE_DATA_VISIBILITY controls access
@@ -224,7 +226,8 @@ func ofData(family Family, table string, params int, methods ...string) pattern 
 	}
 }
 
-// patternByFamily maps each family to its pattern. The pattern of Unknown allows no method.
+// patternByFamily maps each family to its pattern; Home is the highest Family. The pattern of Unknown allows
+// no method.
 var patternByFamily = func() (all [Home + 1]pattern) {
 	for _, p := range patterns {
 		all[p.family] = p

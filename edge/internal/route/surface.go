@@ -2,7 +2,8 @@ package route
 
 import "strings"
 
-// Surface lists the implemented routes and who may call them. Package surface compares this list between
+// Surface describes the edge's public HTTP API: one line for each implemented route and method, with who may
+// call it, and one for each endpoint label in the metrics. Package surface compares this list between
 // releases to detect incompatible changes.
 func Surface() (lines []string) {
 	for i := range patterns {
@@ -15,7 +16,7 @@ func Surface() (lines []string) {
 			methods = append([]string{"*"}, methods...)
 		}
 		for _, method := range methods {
-			lines = append(lines, "route "+method+" "+p.pathTemplate()+" | "+p.allowedCallers())
+			lines = append(lines, "route "+method+" "+p.pathWithPlaceholders()+" | "+p.describeAllowedCallers())
 		}
 		if p.metricsLabel != "" {
 			lines = append(lines, "endpoint "+p.metricsLabel)
@@ -24,9 +25,9 @@ func Surface() (lines []string) {
 	return lines
 }
 
-// pathTemplate returns the pattern's path, with {} for each parameter, and a final /… if any subpath may
+// pathWithPlaceholders returns the pattern's path, with {} for each parameter, and a final /… if any subpath may
 // follow.
-func (p *pattern) pathTemplate() string {
+func (p *pattern) pathWithPlaceholders() string {
 	path := "/" + p.literal
 	if p.second != "" {
 		path += "/" + p.second
@@ -41,7 +42,7 @@ func (p *pattern) pathTemplate() string {
 	return path
 }
 
-func (p *pattern) allowedCallers() string {
+func (p *pattern) describeAllowedCallers() string {
 	switch {
 	case p.operator:
 		return "operators"

@@ -17,6 +17,7 @@ func (s *startEstimator) beginColdStart(now time.Time) {
 	}
 }
 
+// endColdStart adds the duration of the start in progress, if any, to the moving average.
 func (s *startEstimator) endColdStart(now time.Time) {
 	if s.startedAt.IsZero() {
 		return
@@ -30,9 +31,9 @@ func (s *startEstimator) endColdStart(now time.Time) {
 	s.typicalDuration = (2*s.typicalDuration + duration) / 3
 }
 
-// remaining estimates the time left of the start in progress, or of one that would begin now. It is never
-// negative.
-func (s *startEstimator) remaining(now time.Time) (timeLeft time.Duration, ok bool) {
+// estimateRemaining estimates the time left of the start in progress, or of one that would begin now. It is
+// never negative. ok is false until a first start has completed.
+func (s *startEstimator) estimateRemaining(now time.Time) (timeLeft time.Duration, ok bool) {
 	if s.typicalDuration == 0 {
 		return 0, false
 	}

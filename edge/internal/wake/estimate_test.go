@@ -9,30 +9,30 @@ func TestStartEstimatorLearnsFromEarlierStarts(t *testing.T) {
 	t.Parallel()
 	atSecond := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
 	var s startEstimator
-	if _, ok := s.remaining(atSecond(0)); ok {
+	if _, ok := s.estimateRemaining(atSecond(0)); ok {
 		t.Error("got an estimate before any start")
 	}
 	s.beginColdStart(atSecond(0))
 	s.beginColdStart(atSecond(2)) // joins the start in progress
 	s.endColdStart(atSecond(6))
 	s.endColdStart(atSecond(7)) // a second waiter of the same start
-	if timeLeft, ok := s.remaining(atSecond(8)); !ok || timeLeft != 6*time.Second {
+	if timeLeft, ok := s.estimateRemaining(atSecond(8)); !ok || timeLeft != 6*time.Second {
 		t.Errorf("%v, %v", timeLeft, ok)
 	}
 	s.beginColdStart(atSecond(10))
-	if timeLeft, _ := s.remaining(atSecond(12)); timeLeft != 4*time.Second {
+	if timeLeft, _ := s.estimateRemaining(atSecond(12)); timeLeft != 4*time.Second {
 		t.Errorf("%v are left after 2 of 6", timeLeft)
 	}
-	if timeLeft, _ := s.remaining(atSecond(30)); timeLeft != 0 {
+	if timeLeft, _ := s.estimateRemaining(atSecond(30)); timeLeft != 0 {
 		t.Errorf("%v are left after more than it takes", timeLeft)
 	}
 	s.endColdStart(atSecond(19))
-	if timeLeft, _ := s.remaining(atSecond(20)); timeLeft != 7*time.Second {
+	if timeLeft, _ := s.estimateRemaining(atSecond(20)); timeLeft != 7*time.Second {
 		t.Errorf("typical of 6 and 9 is %v", timeLeft)
 	}
 	s.beginColdStart(atSecond(30))
 	s.beginColdStart(atSecond(130)) // the previous start was abandoned
-	if timeLeft, _ := s.remaining(atSecond(131)); timeLeft != 6*time.Second {
+	if timeLeft, _ := s.estimateRemaining(atSecond(131)); timeLeft != 6*time.Second {
 		t.Errorf("%v are left", timeLeft)
 	}
 }

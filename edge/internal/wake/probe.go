@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	probeInterval       = 25 * time.Millisecond
-	maxConcurrentProbes = 2 // per replica
+	probeInterval       = 25 * time.Millisecond // between probes of a starting replica
+	maxConcurrentProbes = 2                     // per replica
 	probeTimeout        = time.Second
 	// shortConnectTimeout is the connect timeout of a probe that starts while another is still open on the
 	// same replica. A network may drop the first packet to an address it has no route to yet. The kernel
@@ -36,6 +36,7 @@ func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.Wait
 			continue
 		}
 		openProbes := r.BeginProbe(maxConcurrentProbes)
+		// BeginProbe returns 0 if the replica is at the limit, and otherwise counts the new probe too.
 		if openProbes == 0 {
 			continue
 		}
@@ -57,8 +58,8 @@ func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.Wait
 // probeBackoff slows down the probing of replicas that respond to an HTTP probe with "not found". The zero
 // value is ready to use.
 type probeBackoff struct {
-	mu        sync.Mutex // guards byReplica
-	byReplica map[string]backoffWindow
+	mu        sync.Mutex               // guards byReplica
+	byReplica map[string]backoffWindow // by Replica.IncarnationKey, so a restarted replica has no backoff
 }
 
 // backoffWindow records since when a replica has lacked the probe's path, and until when it is not probed.

@@ -19,28 +19,28 @@ import (
 type waitQueue struct {
 	waker    *Waker
 	function *replica.Function
-	recheck  notify.Signal // wakes the serving goroutine
+	recheck  notify.Signal // makes the serving goroutine check the queue again
 
-	mu              sync.Mutex // guards the fields below; never held across I/O
-	waiters         []*waiter
-	isServing       bool
-	repeatWakeUntil time.Time // the deadline of an outstanding explicit wake
-	lastKeepAwakeAt time.Time // when a wake was last published for a function that was awake
-	startEstimator  startEstimator
+	mu                   sync.Mutex // guards the fields below; never held across I/O
+	waiters              []*waiter
+	isGoroutineRunning   bool
+	explicitWakeDeadline time.Time // until when the wake requested by Waker.Wake is repeated; zero if none
+	lastKeepAwakeAt      time.Time // when a wake was last published for a function that was awake
+	startEstimator       startEstimator
 
 	probeBackoff probeBackoff
 
 	// The fields below are used only by the serving goroutine. scaleUpSeenAt is when it first saw a desired
 	// replica count above 0, and addressSeenAt when it first saw a replica with an address.
 	scaleUpSeenAt, addressSeenAt time.Time
-	nextWakeAt                   time.Time
-	wakeBackoff                  time.Duration
+	nextWakeAt                   time.Time     // when the wake is next published; zero means immediately
+	wakeBackoff                  time.Duration // the delay that will follow that wake
 }
 
 // waiter is one pending request.
 type waiter struct {
-	caller          quota.Caller
-	ignoreCrashLoop bool // keep waiting even if the function is in a crash loop
+	caller          quota.Caller // the zero value has no per-caller limit
+	ignoreCrashLoop bool         // keep waiting even if the function is in a crash loop
 	enqueuedAt      time.Time
 	result          chan waitResult // capacity 1
 }
@@ -102,12 +102,12 @@ func (wq *waitQueue) remove(w *waiter) bool {
 // ensureRunning starts the serving goroutine if needed, and makes it check the queue now.
 func (wq *waitQueue) ensureRunning() {
 	wq.mu.Lock()
-	mustStart := !wq.isServing
-	wq.isServing = true
+	mustStart := !wq.isGoroutineRunning
+	wq.isGoroutineRunning = true
 	wq.mu.Unlock()
 	if mustStart && !wq.waker.startServing(wq) {
 		wq.mu.Lock()
-		wq.isServing = false
+		wq.isGoroutineRunning = false
 		wq.mu.Unlock()
 		return
 	}
@@ -144,7 +144,7 @@ func (wq *waitQueue) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			wq.mu.Lock()
-			wq.isServing = false
+			wq.isGoroutineRunning = false
 			wq.mu.Unlock()
 			return
 		case <-wq.recheck:
@@ -163,18 +163,18 @@ func (wq *waitQueue) grantLeases() {
 		return
 	}
 	if wq.function.PausedBy() != "" {
-		wq.repeatWakeUntil = time.Time{}
+		wq.explicitWakeDeadline = time.Time{}
 		wq.failWaiters(replica.ErrPaused, func(*waiter) bool { return true })
 		return
 	}
 	grantedCount := 0
 	for _, w := range wq.waiters {
-		lease, ok := wq.function.TryLeaseReplica(load.Sync, nil)
+		lease, ok := wq.function.TryLeaseReplica(load.Sync, nil) // nil excludes no replica
 		if !ok {
 			break
 		}
 		wq.startEstimator.endColdStart(time.Now())
-		w.result <- waitResult{lease: lease, waitTimes: wq.waitTimes(w)} // never blocks: each waiter gets one result
+		w.result <- waitResult{lease: lease, waitTimes: wq.splitWaitTime(w)} // never blocks: each waiter gets one result
 		grantedCount++
 	}
 	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
@@ -206,8 +206,8 @@ func (wq *waitQueue) recordPhases() {
 	}
 }
 
-// waitTimes splits the wait of w into the phases of the cold start.
-func (wq *waitQueue) waitTimes(w *waiter) replica.WaitTimes {
+// splitWaitTime splits the wait of w into the phases of the cold start.
+func (wq *waitQueue) splitWaitTime(w *waiter) replica.WaitTimes {
 	now := time.Now()
 	clamp := func(t time.Time) time.Time {
 		if t.IsZero() || t.After(now) {
@@ -229,11 +229,11 @@ func (wq *waitQueue) waitTimes(w *waiter) replica.WaitTimes {
 func (wq *waitQueue) stopIfDone() bool {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
-	if len(wq.waiters) > 0 || time.Now().Before(wq.repeatWakeUntil) && !wq.scalerWantsReplicas() &&
+	if len(wq.waiters) > 0 || time.Now().Before(wq.explicitWakeDeadline) && !wq.scalerWantsReplicas() &&
 		!wq.function.Record().GetDeleted() {
 		return false
 	}
-	wq.isServing, wq.repeatWakeUntil = false, time.Time{}
+	wq.isGoroutineRunning, wq.explicitWakeDeadline = false, time.Time{}
 	return true
 }
 
@@ -246,6 +246,7 @@ func (wq *waitQueue) scalerWantsReplicas() bool {
 }
 
 // publishWakeIfDue publishes a wake, with exponential backoff, and returns the time until the next one.
+// wakeNeeded is false if a scaler has already asked for replicas, so that no further wake is planned.
 func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded bool) {
 	now := time.Now()
 	if wq.scalerWantsReplicas() && !wq.hasOnlyDrainingReplicas() {

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	minWakeBackoff       = 50 * time.Millisecond // between wakes; doubles each time
+	minWakeBackoff       = 50 * time.Millisecond // first delay before a wake is repeated; doubles each time
 	maxWakeBackoff       = time.Second
-	fallbackPollInterval = time.Second // guards against a missed recheck signal
+	fallbackPollInterval = time.Second // longest time between two checks of a waitQueue, in case a signal is missed
 	// explicitWakeTimeout is how long a wake without a pending request is repeated.
 	explicitWakeTimeout = 30 * time.Second
 	// keepAwakeInterval is the minimum time between wakes for a function that is already awake. Such a wake
@@ -55,8 +55,9 @@ type Options struct {
 // Waker holds pending requests and wakes functions. Requests are served only while Run is running.
 type Waker struct {
 	Options
+	// The probers differ in their connect timeout; see shortConnectTimeout.
 	longTimeoutProber, shortTimeoutProber prober
-	pendingQuota                          *quota.Pool
+	pendingQuota                          *quota.Pool // enforces MaxPendingTotal
 
 	mu              sync.Mutex // guards the fields below
 	queues          map[*replica.Function]*waitQueue
@@ -154,9 +155,10 @@ func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	if f.Load().Pending() > 0 {
 		return nil, false // pending requests go first
 	}
-	return f.TryLeaseReplica(load.Sync, nil)
+	return f.TryLeaseReplica(load.Sync, nil) // nil excludes no replica
 }
 
+// acquire implements Acquire and, if ignoreCrashLoop is true, AcquireDespiteCrashLoop.
 func (w *Waker) acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
 ) (*replica.Lease, replica.WaitTimes, error) {
@@ -182,7 +184,8 @@ func (w *Waker) acquire(
 	}
 	defer release()
 	defer f.Load().BeginPending()()
-	// After BeginPending, because the pending count determines how many concurrency slots are requested.
+	// If the function limits its concurrent calls, ask the queue for concurrency slots. This must follow
+	// BeginPending, because the pending count determines how many are requested.
 	f.RequestSlots()
 	return w.waitForLease(ctx, w.queueFor(f), caller, timeout, ignoreCrashLoop)
 }
@@ -229,6 +232,7 @@ func (w *Waker) waitForLease(
 	return w.finishWait(result)
 }
 
+// finishWait reports a successful wait to OnWaited, and unpacks result into the return values of Acquire.
 func (w *Waker) finishWait(result waitResult) (*replica.Lease, replica.WaitTimes, error) {
 	if result.err != nil {
 		return nil, replica.WaitTimes{}, result.err
@@ -250,7 +254,7 @@ func (w *Waker) EstimateRemaining(f *replica.Function) (timeLeft time.Duration, 
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.startEstimator.remaining(time.Now())
+	return q.startEstimator.estimateRemaining(time.Now())
 }
 
 // TypicalStartDuration returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
@@ -272,14 +276,14 @@ func (w *Waker) Wake(f *replica.Function) {
 	q := w.queueFor(f)
 	now := time.Now()
 	q.mu.Lock()
-	q.repeatWakeUntil = now.Add(explicitWakeTimeout)
+	q.explicitWakeDeadline = now.Add(explicitWakeTimeout)
 	keepAwake := q.scalerWantsReplicas() && now.Sub(q.lastKeepAwakeAt) >= keepAwakeInterval
 	if keepAwake {
 		q.lastKeepAwakeAt = now
 	}
 	q.mu.Unlock()
 	if keepAwake {
-		// If this wake is lost, the load report shows the activity too.
+		// If this wake is lost, the edge's next load report tells the scalers about the activity.
 		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.EdgeName})
 		return
 	}

@@ -35,11 +35,11 @@ const (
 // fixture is a running Waker for the function "fib", with a fake bus that records the wakes, which are the
 // messages that ask the scalers to start the function.
 type fixture struct {
-	set     *replica.Set
-	fn      *replica.Function
-	tracker *load.Tracker
-	waker   *wake.Waker
-	seq     uint64
+	functions   *replica.Set
+	fn          *replica.Function
+	loadTracker *load.Tracker
+	waker       *wake.Waker
+	recordSeq   uint64
 
 	mu          sync.Mutex
 	startedAt   time.Time
@@ -56,10 +56,10 @@ func newFixtureWithDialer(
 	t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *fixture {
 	t.Helper()
-	fx := &fixture{tracker: load.NewTracker(), startedAt: time.Now()}
-	fx.set = replica.NewSet(fx.tracker)
+	fx := &fixture{loadTracker: load.NewTracker(), startedAt: time.Now()}
+	fx.functions = replica.NewSet(fx.loadTracker)
 	fx.waker = wake.New(wake.Options{
-		EdgeName: "edge-0", Epoch: fx.set.Epoch, MaxPendingPerFunction: 5, MaxPendingTotal: 8, Dial: dial,
+		EdgeName: "edge-0", Epoch: fx.functions.Epoch, MaxPendingPerFunction: 5, MaxPendingTotal: 8, Dial: dial,
 		Publish: func(m *wire.Wake) error {
 			fx.mu.Lock()
 			defer fx.mu.Unlock()
@@ -70,21 +70,22 @@ func newFixtureWithDialer(
 			return fx.publishErr
 		},
 	})
-	fx.set.OnAvailable = fx.waker.RetryPending
+	fx.functions.OnAvailable = fx.waker.RetryPending
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); fx.waker.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
 	fx.applyRecord(1, 0)
-	fx.fn, _ = fx.set.Get("fib")
+	fx.fn, _ = fx.functions.Get("fib")
 	return fx
 }
 
-// applyRecord publishes a new function table record for "fib". epoch identifies the leading scaler.
+// applyRecord publishes a new function table record for "fib". epoch identifies the leading scaler, and
+// desiredReplicas is the replica count that this scaler has asked for.
 func (fx *fixture) applyRecord(epoch uint64, desiredReplicas int32, replicas ...*wire.Replica) {
-	fx.seq++
-	fx.set.Apply(&wire.FunctionRecord{
-		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: fx.seq}, Wanted: desiredReplicas, Replicas: replicas,
+	fx.recordSeq++
+	fx.functions.Apply(&wire.FunctionRecord{
+		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: fx.recordSeq}, Wanted: desiredReplicas, Replicas: replicas,
 	}, &function.Specification{NumberParallelRequestPerPod: 2})
 }
 
@@ -106,6 +107,7 @@ func (fx *fixture) setPublishError(err error) {
 	fx.publishErr = err
 }
 
+// newReplica returns the function table entry of the nth replica of "fib".
 func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 	return &wire.Replica{
 		Name: fmt.Sprint("fn-fib-", n), Instance: "a", Host: "10.0.0.1", Ports: []uint32{uint32(8000 + n)}, State: state,
@@ -186,13 +188,14 @@ func TestWaking(t *testing.T) {
 			for _, c := range calls[1:] {
 				(<-c).lease.End()
 			}
-			if n := fx.tracker.OpenCalls(); n != 0 {
+			if n := fx.loadTracker.OpenCalls(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
 	runWithFakeClock(t, "a scale-up by a former leading scaler does not stop the wakes", func(t *testing.T, fx *fixture) {
 		fx.applyRecord(1, 1)
-		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
+		fx.functions.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}},
+			&function.Specification{})
 		fx.startedAt = time.Now()
 		c := fx.acquireAsync(t.Context(), 200*time.Millisecond)
 		if res := <-c; !errors.Is(res.err, replica.ErrWaitTimeout) || res.elapsed != 200*time.Millisecond {
@@ -268,7 +271,7 @@ func TestWaking(t *testing.T) {
 		func(t *testing.T, fx *fixture) {
 			c := fx.acquireAsync(t.Context(), time.Minute)
 			time.Sleep(20 * time.Millisecond)
-			fx.set.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+			fx.functions.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 			if res := <-c; res.err != nil || res.lease.Address != "10.0.0.1:8001" {
 				t.Errorf("%+v", res)
 			}
@@ -303,6 +306,7 @@ func TestWaking(t *testing.T) {
 			if open := i + len(order); open > 5 || len(order) > 2 {
 				t.Errorf("%d at one time", len(order))
 			}
+			// Two requests are released at a time, so the two of a pair (i and i^1) may swap places.
 			if n := <-order; n != i && n != i^1 {
 				t.Errorf("position %d went to request %d", i, n)
 			}
@@ -320,9 +324,9 @@ func TestWaking(t *testing.T) {
 			if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrTooManyPending) || res.elapsed != 0 {
 				t.Errorf("the sixth: %+v", res)
 			}
-			fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}},
+			fx.functions.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}},
 				&function.Specification{})
-			other, _ := fx.set.Get("other")
+			other, _ := fx.functions.Get("other")
 			for i := range 4 {
 				c := make(chan error, 1)
 				go func() {
@@ -346,14 +350,14 @@ func TestWaking(t *testing.T) {
 				<-c
 			}
 			synctest.Wait()
-			if n := fx.tracker.OpenCalls(); n != 0 {
+			if n := fx.loadTracker.OpenCalls(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
 	runWithFakeClock(t, "deleting the function fails its pending requests", func(t *testing.T, fx *fixture) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		synctest.Wait()
-		fx.set.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
+		fx.functions.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
 		if res := <-c; !errors.Is(res.err, replica.ErrFunctionRemoved) || res.elapsed != 0 {
 			t.Errorf("%+v", res)
 		}
@@ -573,7 +577,7 @@ func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 	callers.Wait()
 	close(stop)
 	tableUpdater.Wait()
-	if n := fx.tracker.OpenCalls(); n != 0 {
+	if n := fx.loadTracker.OpenCalls(); n != 0 {
 		t.Errorf("%d open", n)
 	}
 }

@@ -16,7 +16,8 @@ const (
 	// maxBacklogBytes limits the queued events of one worker, and maxTotalBacklogBytes those of all workers, in bytes.
 	maxBacklogBytes      = 8 << 20
 	maxTotalBacklogBytes = 64 << 20
-	// eventOverheadBytes is added to the size of each queued event, in bytes.
+	// eventOverheadBytes is added to the size of each queued event, so that the limits also bound the number
+	// of small events.
 	eventOverheadBytes = 1 << 10
 	// eventWriteTimeout is how long a publisher waits for the write before it is told that the event is queued.
 	eventWriteTimeout = time.Second
@@ -67,9 +68,10 @@ func (c *conn) nextStateChange() <-chan struct{} {
 	return c.stateChanged
 }
 
-// tryQueueEvent queues an event. If the backlog is full, it rejects the event for an unresponsive worker and
-// waits for space otherwise. It returns false if the event does not fit even though the backlog is empty; the
-// event must then be written while its publisher waits.
+// tryQueueEvent adds an event to the backlog. If the backlog is full, it rejects the event for an
+// unresponsive worker and waits for space otherwise. handled is true if the event was queued, rejected or
+// canceled. It is false if the event does not fit even though this worker's backlog is empty; the event must
+// then be written while its publisher waits.
 func (ca *call) tryQueueEvent(body []byte) (handled bool) {
 	c := ca.conn
 	size := int64(len(ca.messagePrefix)+len(body)) + eventOverheadBytes
@@ -110,7 +112,7 @@ func (ca *call) queueEvent(body []byte, size int64) {
 				return
 			}
 			ca.fail(errDisconnected)
-			c.warnLostEvents.Do(func() {
+			c.lostEventsWarningOnce.Do(func() {
 				c.hub.Log.Warn("worker disconnected before receiving its queued events",
 					"fn", c.function.GetName(), "replica", wire.WorkerName(c.id))
 			})

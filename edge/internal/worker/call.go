@@ -51,27 +51,27 @@ const (
 
 // call is one request to a worker that is connected to this edge. It implements upstream.Exchange.
 type call struct {
-	conn      *conn
-	ctx       context.Context // canceled by Release or Close
-	cancel    context.CancelFunc
-	admission chan bool // receives one value: whether the call may be sent to the worker
+	conn        *conn
+	ctx         context.Context // canceled by Release or Close
+	cancel      context.CancelFunc
+	slotGranted chan bool // receives true if the call may be sent to the worker, or false if it is rejected
 
 	// Send sets these fields before it enqueues the call.
 	kind          callKind
-	id            string
+	id            string // the call ID that the worker sees; empty for an event
 	method        string
-	messagePrefix protocol.MessagePrefix
+	messagePrefix protocol.MessagePrefix // the JSON that precedes the body of an async call or event
 	// isWithheldEvent is set for a private event addressed to an external worker (one that is not authorized
 	// for its function name, but was let in by EDGE_WORKERS_OPEN), which must not receive it.
 	isWithheldEvent bool
 
-	responseDeadline time.Time
+	responseDeadline time.Time   // for the response header; zero if none
 	sendMu           sync.Mutex  // held by Send, which Close interrupts
 	requestStarted   atomic.Bool // at least the start of the request was queued for writing
 	requestComplete  atomic.Bool // the end of the request was queued for writing too
 	responseSpool    *spool      // buffers the response body
 
-	mu           sync.Mutex
+	mu           sync.Mutex    // guards the setting of response and failure
 	outcomeReady chan struct{} // closed when response or failure is set
 	response     *http.Response
 	failure      error
@@ -79,7 +79,7 @@ type call struct {
 
 func (c *conn) newCall() *call {
 	ca := &call{
-		conn: c, admission: make(chan bool, 1), outcomeReady: make(chan struct{}),
+		conn: c, slotGranted: make(chan bool, 1), outcomeReady: make(chan struct{}),
 		responseSpool: c.hub.spools.newSpool(),
 	}
 	ca.ctx, ca.cancel = context.WithCancel(context.Background())
@@ -154,7 +154,7 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	case ca.kind == kindSync:
 		ca.startSyncCall(request, h.Body, hasFullBody)
 	case hasFullBody:
-		ca.sendAsTextMessage(h.Body, 0)
+		ca.sendAsTextMessage(h.Body, 0) // no memory was reserved for this body
 	}
 	return true, nil
 }
@@ -165,7 +165,7 @@ func (ca *call) acquireSlot() (err error) {
 		return errWorkerNotAccepting
 	}
 	select {
-	case ok := <-ca.admission:
+	case ok := <-ca.slotGranted:
 		if ok {
 			return nil
 		}
@@ -339,7 +339,8 @@ func (ca *call) SetResponseDeadline(_, deadline time.Time) error {
 	return nil
 }
 
-// ReadResponse implements upstream.Exchange.
+// ReadResponse implements upstream.Exchange. The callback for informational (1xx) responses is unused,
+// because workers send none.
 func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	select {
 	case <-ca.outcomeReady:
@@ -349,6 +350,7 @@ func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	if ca.failure != nil {
 		return nil, ca.failure
 	}
+	// If the length was not announced but the whole body has already arrived, supply a Content-Length.
 	if body, ok := ca.response.Body.(*responseBody); ok && body.remainingBytes < 0 {
 		if n, endErr := ca.responseSpool.unreadBytes(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			body.remainingBytes, ca.response.ContentLength = n, n

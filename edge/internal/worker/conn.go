@@ -39,7 +39,7 @@ type conn struct {
 	hub             *Hub
 	id              string
 	identity        Identity
-	maxMessageBytes int64
+	maxMessageBytes int64 // the largest message that the worker accepts
 	ws              *websocket.Conn
 	writer          writer
 	ctx             context.Context // canceled on entering phaseClosed
@@ -53,17 +53,17 @@ type conn struct {
 	unresponsive          atomic.Bool // pings are unanswered; written with mu held
 	pings                 pingTracker // used only by Hub.monitorConns
 
-	backlogBytes   atomic.Int64 // size of the events that wait to be written
-	warnLostEvents sync.Once
+	backlogBytes          atomic.Int64 // size of the events that wait to be written
+	lostEventsWarningOnce sync.Once
 
 	// mu guards the fields below. The fields from function to asyncTimeout are set during registration and
 	// are constant from phaseActive on.
 	mu sync.Mutex
 
-	function                  *wire.WorkerFunction
-	external                  bool // admitted only because EDGE_WORKERS_OPEN is set
-	maxCalls                  int  // number of concurrency slots
-	syncTimeout, asyncTimeout time.Duration
+	function                  *wire.WorkerFunction // the function that the worker serves; nil until it registers
+	external                  bool                 // not authorized for its function name; see isExternal
+	maxCalls                  int                  // number of concurrency slots
+	syncTimeout, asyncTimeout time.Duration        // the function's HttpTimeout for sync and for async calls
 
 	phase        phase
 	session      uint64           // the edge's queue session when the worker was registered; 0 if none yet
@@ -92,7 +92,7 @@ func (c *conn) serve() {
 		_ = c.writer.socket.SetReadDeadline(time.Time{})
 		_, _ = io.Copy(io.Discard, c.writer.socket) // closing with unread data resets TCP and loses the close frame
 	}
-	c.close(0, "")
+	c.close(0, "") // code 0 sends no close frame
 	_ = c.writer.socket.Close()
 	if c.function != nil {
 		c.hub.Log.Debug("worker disconnected", "fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "err", err)
@@ -111,8 +111,8 @@ func (c *conn) acceptsCallsLocked(kind callKind) bool {
 	return c.phase < phaseDraining && (kind == kindEvent || !c.unresponsive.Load())
 }
 
-// enqueueCall queues ca for a concurrency slot; the decision arrives on ca.admission. It returns false if the
-// worker accepts no calls of that kind.
+// enqueueCall queues ca for a concurrency slot; the decision arrives on ca.slotGranted. It returns false if
+// the worker accepts no calls of that kind.
 func (c *conn) enqueueCall(ca *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +120,7 @@ func (c *conn) enqueueCall(ca *call) bool {
 		return false
 	}
 	if ca.kind == kindEvent && c.phase == phaseActive {
-		ca.admission <- true
+		ca.slotGranted <- true
 		return true
 	}
 	c.waitingCalls = append(c.waitingCalls, ca)
@@ -150,7 +150,7 @@ func (c *conn) dispatchWaitingCallsLocked() {
 			c.activeCalls[ca.id] = ca
 			ca.responseSpool.functionName = c.function.GetName()
 		}
-		ca.admission <- accepted
+		ca.slotGranted <- accepted
 	}
 	if c.phase == phaseDraining && len(c.activeCalls) == 0 && c.backlogBytes.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "connect again")
@@ -224,7 +224,8 @@ func (c *conn) forceDrain() {
 	c.closeLocked(websocket.CloseGoingAway, "connect again")
 }
 
-// close fails all open calls and closes the connection. It sends a close frame unless code is 0.
+// close fails all open calls and closes the connection. It sends a close frame with the WebSocket close code
+// and reason, unless code is 0.
 func (c *conn) close(code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

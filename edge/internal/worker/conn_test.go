@@ -15,7 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// startEdgeWithWorker returns an edge that does not check the health of its workers, and one registered worker.
+// startEdgeWithWorker returns an edge that does not check the health of its workers, and one registered
+// worker that handles up to slots calls at a time.
 func startEdgeWithWorker(t *testing.T, slots int) (*testEdge, *fakeWorker) {
 	t.Helper()
 	edge := newTestEdge(t, testTimeout)

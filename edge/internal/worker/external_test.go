@@ -8,8 +8,9 @@ import (
 )
 
 // Edges of the previous release do not mark events as public, so an unmarked event must be treated as
-// private. An external worker (one that connected from outside without credentials) must not receive it.
+// private. An external worker (one that is not authorized for its function name) must not receive it.
 func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
+	// The connection needs no WebSocket or socket, because nothing may be written to it.
 	workerCall := newConn(NewHub(Options{}), nil, nil, Identity{AllowExternal: true}, 1<<20).newCall()
 	defer workerCall.Close()
 	_, err := workerCall.Send(upstream.RequestHeader{Method: "POST", Target: "/", YieldFields: func(

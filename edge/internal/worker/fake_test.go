@@ -35,7 +35,7 @@ const (
 // record of the function table.
 type fakeQueue struct {
 	hub     *Hub
-	results chan *wire.EndWorkerCallRequest
+	results chan *wire.EndWorkerCallRequest // async results that the hub has sent directly to the queue
 
 	mu      sync.Mutex
 	workers map[string]*wire.Worker // registered workers, by ID
@@ -55,6 +55,7 @@ func (q *fakeQueue) ChangeWorkers(
 		resp.Verdicts = append(resp.Verdicts, wire.WorkerVerdict_WORKER_VERDICT_REGISTERED)
 	}
 	for id := range q.workers {
+		// WorkerPlace identifies the edge that holds the worker's connection.
 		replica := &wire.Replica{Instance: id, Worker: &wire.WorkerPlace{Session: testSession}}
 		record.Replicas = append(record.Replicas, replica)
 	}
@@ -158,7 +159,7 @@ type workerRequest struct {
 	id, path string
 }
 
-// dialWorker connects a worker with the given number of slots and sends its registration.
+// dialWorker connects a worker that handles up to slots calls at a time, and sends its registration.
 func (e *testEdge) dialWorker(slots int) (*fakeWorker, error) {
 	ws, _, err := websocket.DefaultDialer.DialContext(e.t.Context(), e.url, nil)
 	if err != nil {
@@ -187,7 +188,7 @@ func (w *fakeWorker) awaitRegistration(h *Hub) error {
 	return nil
 }
 
-// mustConnectWorker returns a registered worker with the given number of slots.
+// mustConnectWorker returns a registered worker that handles up to slots calls at a time.
 func (e *testEdge) mustConnectWorker(slots int) *fakeWorker {
 	e.t.Helper()
 	w, err := e.dialWorker(slots)
@@ -277,7 +278,7 @@ func (w *fakeWorker) awaitCallCounts(t *testing.T, active, waiting int) {
 
 // callResult is the outcome of a call, as its caller sees it.
 type callResult struct {
-	sent   bool
+	sent   bool // false if the call may safely go to another replica
 	status int
 	body   string
 	err    error

@@ -53,6 +53,7 @@ func (p *pingTracker) tick(now time.Time, sawActivity, isBusy bool) (shouldPing 
 func (h *Hub) monitorConns(ctx context.Context) {
 	for notify.Sleep(ctx, time.Until(notify.AlignedDeadline(time.Second))) {
 		conns := h.allConns()
+		// The second result, whether the session is connected, does not matter here.
 		currentSession, _ := h.Session()
 		now := time.Now()
 		for _, c := range conns {
@@ -104,7 +105,8 @@ func (c *conn) recordActivity() {
 	c.setUnresponsive(false)
 }
 
-// setUnresponsive updates the worker's state and, if it changed, reports it to the queue.
+// setUnresponsive records whether the worker leaves pings unanswered. A change is reported to the queue by
+// registering the worker again.
 func (c *conn) setUnresponsive(unresponsive bool) {
 	if c.unresponsive.Load() == unresponsive {
 		return

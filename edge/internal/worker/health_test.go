@@ -16,6 +16,7 @@ func TestPingSchedule(t *testing.T) {
 		timeAtSecond := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
 		for second := range 21 {
 			var shouldPing bool
+			// false means that nothing was received from the worker.
 			shouldPing, unansweredFor = tracker.tick(timeAtSecond(second), false, isBusy)
 			if shouldPing {
 				pingSeconds = append(pingSeconds, second)
@@ -25,6 +26,7 @@ func TestPingSchedule(t *testing.T) {
 			unansweredFor != timeAtSecond(20).Sub(timeAtSecond(wantPingSeconds[0])) {
 			t.Errorf("busy %t: pinged at %v, unanswered for %v", isBusy, pingSeconds, unansweredFor)
 		}
+		// true means that something, such as a pong, was received.
 		if shouldPing, unansweredFor := tracker.tick(timeAtSecond(21), true, isBusy); shouldPing || unansweredFor != 0 {
 			t.Errorf("after a pong: ping %t, %v", shouldPing, unansweredFor)
 		}

@@ -92,21 +92,22 @@ type Hub struct {
 	Options
 	upgrader       websocket.Upgrader
 	largeBodyBytes *semaphore.Weighted // bytes of large async call and event bodies in memory
-	spools         spoolSpace
-	backlogBytes   atomic.Int64    // size of the event backlogs of all workers
-	ctx            context.Context // canceled when Run has finished draining
+	spools         spoolSpace          // disk space for responses that their callers have not read yet
+	backlogBytes   atomic.Int64        // size of the event backlogs of all workers
+	ctx            context.Context     // canceled when Run has finished draining
 	cancel         context.CancelFunc
 	connGoroutines sync.WaitGroup // also covers async results that are being sent to the queue
 	changesPending notify.Signal  // wakes syncRegistrations
 	connAdded      notify.Signal  // wakes monitorConns
 
-	mu                    sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
-	conns                 map[string]*conn
-	pendingJoins          map[*conn]struct{}  // workers to register or update in the next request
-	pendingLeaves         map[string]struct{} // IDs of workers to unregister in the next request
-	listedConnsByFunction map[string][]*conn  // this edge's workers in the function table, by function name
-	standbyConns          map[*conn]struct{}  // workers that wait because a workload has taken their function name
-	draining              bool
+	mu                     sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
+	conns                  map[string]*conn
+	pendingRegistrations   map[*conn]struct{}  // workers to register or update in the next request
+	pendingUnregistrations map[string]struct{} // IDs of workers to unregister in the next request
+	listedConnsByFunction  map[string][]*conn  // this edge's workers in the function table, by function name
+	// workers that get no calls because a deployed function has taken their name
+	standbyConns map[*conn]struct{}
+	draining     bool // Run is shutting down, so new connections are closed at once
 }
 
 // NewHub returns a Hub without workers.
@@ -114,7 +115,7 @@ func NewHub(o Options) *Hub {
 	h := &Hub{
 		Options: o, spools: spoolSpace{log: o.Log}, largeBodyBytes: semaphore.NewWeighted(maxMessageLimitBytes),
 		changesPending: notify.NewSignal(), connAdded: notify.NewSignal(),
-		conns: map[string]*conn{}, pendingJoins: map[*conn]struct{}{}, pendingLeaves: map[string]struct{}{},
+		conns: map[string]*conn{}, pendingRegistrations: map[*conn]struct{}{}, pendingUnregistrations: map[string]struct{}{},
 		listedConnsByFunction: map[string][]*conn{}, standbyConns: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
 			ReadBufferSize: 4 << 10, WriteBufferSize: chunkSize, WriteBufferPool: &sync.Pool{},
@@ -244,5 +245,5 @@ func (h *Hub) Run(ctx context.Context) {
 	h.connGoroutines.Wait()
 	h.cancel()
 	loops.Wait()
-	h.flushLeaves(context.WithoutCancel(ctx))
+	h.flushUnregistrations(context.WithoutCancel(ctx))
 }

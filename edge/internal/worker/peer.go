@@ -17,17 +17,18 @@ import (
 )
 
 // An edge relays a call to another edge as a request for /{worker ID}, with the method, header and body of
-// the call. Callers and workers cannot set the header fields below, because their names are reserved.
+// the call. Callers and workers cannot set the header fields below, because their names are reserved. The
+// strings are part of the protocol between edges, and must not change.
 const (
-	headerToken        = "Slimfaas-Edge-Token"
-	headerTarget       = "Slimfaas-Asked"   // the call's host and target; escaped, as a target may hold any bytes
-	headerStreamedBody = "Slimfaas-Streams" // the body is sent only after a 102 response has accepted the call
-	headerOutcome      = "Slimfaas-Outcome" // one of the outcomes below; absent if the call never reached the worker
+	headerToken        = "Slimfaas-Edge-Token" // the edges' shared secret
+	headerTarget       = "Slimfaas-Asked"      // the call's host and target; escaped, as a target may hold any bytes
+	headerStreamedBody = "Slimfaas-Streams"    // the body is sent only after a 102 response has accepted the call
+	headerOutcome      = "Slimfaas-Outcome"    // one of the outcomes below; absent if the call never reached the worker
 
-	outcomeResponded       = "answered"
-	outcomeDisconnected    = "gone"
-	outcomeInvalidResponse = "invalid"
-	outcomeWorkerCanceled  = "failed"
+	outcomeResponded       = "answered" // the response is the worker's own
+	outcomeDisconnected    = "gone"     // the worker's connection ended before it responded
+	outcomeInvalidResponse = "invalid"  // the worker's response was not valid HTTP
+	outcomeWorkerCanceled  = "failed"   // the worker canceled the call, or the call failed in another way
 )
 
 // PeerHandler returns the handler for calls that other edges relay to this edge's workers. Those edges have
@@ -47,7 +48,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			return
 		}
 		ca := c.newCall()
-		defer ca.endExchange(true)
+		defer ca.endExchange(true) // true tells a worker that is still handling the call to cancel it
 		defer context.AfterFunc(r.Context(), func() { _ = ca.Close() })()
 		if _, err := ca.Send(requestHeader); err != nil {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker takes no calls.")

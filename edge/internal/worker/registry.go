@@ -49,6 +49,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	c.external = isExternal
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.identity.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
+		// Holder is the party whose quota of function names this name counts against.
 		Holder: c.identity.nameQuotaOwner(),
 	}
 	c.maxCalls = r.Spec.NumberParallelRequestPerPod
@@ -104,7 +105,7 @@ func (c *conn) requestVerdict() registrationVerdict {
 func (h *Hub) scheduleRegister(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.pendingJoins[c] = struct{}{}
+	h.pendingRegistrations[c] = struct{}{}
 	h.changesPending.Send()
 }
 
@@ -112,7 +113,7 @@ func (h *Hub) scheduleRegister(c *conn) {
 func (h *Hub) scheduleUnregister(id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.pendingLeaves[id] = struct{}{}
+	h.pendingUnregistrations[id] = struct{}{}
 	h.changesPending.Send()
 }
 
@@ -130,6 +131,7 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 		if r.GetWorker().GetSession() != session {
 			continue
 		}
+		// A worker's instance in the function table is the ID of its connection.
 		if c := h.connByID(r.GetInstance()); c != nil {
 			c.listedInFunctionTable.Send()
 			listedConns = append(listedConns, c)
@@ -140,8 +142,9 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 	h.updateStandby(record, listedConns)
 }
 
-// syncRegistrations sends pending joins and leaves to the queue until ctx is canceled. Only one request is in
-// flight at a time, which preserves their order; the next batch accumulates meanwhile.
+// syncRegistrations sends pending registrations and unregistrations, which the queue calls joins and leaves,
+// until ctx is canceled. Only one request is in flight at a time, which preserves their order; the next batch
+// accumulates meanwhile.
 func (h *Hub) syncRegistrations(ctx context.Context) {
 	var standbyRetry <-chan time.Time
 	for ctx.Err() == nil {
@@ -189,9 +192,10 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 	}
 }
 
-// flushLeaves sends the leaves that are still pending at shutdown. The end of the session would also
-// unregister these workers, but the session lasts until all other requests of the edge have finished.
-func (h *Hub) flushLeaves(ctx context.Context) {
+// flushUnregistrations sends the unregistrations that are still pending at shutdown. The end of the session
+// would also unregister these workers, but the session lasts until all other requests of the edge have
+// finished.
+func (h *Hub) flushUnregistrations(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeLingerTimeout)
 	defer cancel()
 	for change, _ := h.takeBatch(); len(change.GetLeaves()) > 0; change, _ = h.takeBatch() {
@@ -207,16 +211,16 @@ func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joiningConns []*co
 	change = &wire.ChangeWorkersRequest{}
 	var batch []*conn
 	h.mu.Lock()
-	for id := range h.pendingLeaves {
+	for id := range h.pendingUnregistrations {
 		if len(change.Leaves) < wire.MaxWorkerChanges {
 			change.Leaves = append(change.Leaves, id)
-			delete(h.pendingLeaves, id)
+			delete(h.pendingUnregistrations, id)
 		}
 	}
-	for c := range h.pendingJoins {
+	for c := range h.pendingRegistrations {
 		if len(batch) < wire.MaxWorkerChanges {
 			batch = append(batch, c)
-			delete(h.pendingJoins, c)
+			delete(h.pendingRegistrations, c)
 		}
 	}
 	h.mu.Unlock()
@@ -247,6 +251,7 @@ func (h *Hub) sendBatch(ctx context.Context, change *wire.ChangeWorkersRequest) 
 	}
 	change.Session = session
 	for _, j := range change.GetJoins() {
+		// Edge is the address at which other edges reach the worker through this one.
 		j.Worker.Edge = address
 	}
 	return h.Queue.ChangeWorkers(ctx, change)
@@ -297,8 +302,8 @@ func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bo
 
 // submitResult sends the queue the result of an async call for which no attempt is waiting on this
 // connection. It blocks while maxPendingResults results of the worker are in flight.
-func (c *conn) submitResult(call string, status int) {
-	id, err := callid.Parse(call)
+func (c *conn) submitResult(callID string, status int) {
+	id, err := callid.Parse(callID)
 	if err != nil {
 		return
 	}
@@ -318,7 +323,7 @@ func (c *conn) submitResult(call string, status int) {
 		for err := h.Queue.EndWorkerCall(ctx, result); err != nil; err = h.Queue.EndWorkerCall(ctx, result) {
 			if !notify.Sleep(ctx, retryInterval) {
 				h.Log.Warn("worker result not delivered to the queue; the call will be retried",
-					"fn", result.GetFunction(), "call", call, "err", err)
+					"fn", result.GetFunction(), "call", callID, "err", err)
 				return
 			}
 		}

@@ -26,8 +26,8 @@ const (
 // maxStallDuration and then evicts the spool with the most unread bytes.
 type spool struct {
 	diskSpace          *spoolSpace
-	functionName       string // for the log
-	readable, writable notify.Signal
+	functionName       string        // for the log
+	readable, writable notify.Signal // wake a blocked read and a blocked write, respectively
 	totalStallDuration time.Duration // how long the writer has kept other calls waiting; used only by the writer
 
 	mu                      sync.Mutex
@@ -160,6 +160,8 @@ func (s *spool) read(p []byte, timeout time.Duration) (int, error) {
 	}
 }
 
+// tryRead reads buffered bytes without blocking. It returns 0 and nil if there are none yet but more may
+// come.
 func (s *spool) tryRead(p []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,6 +15,8 @@ import (
 	"time"
 )
 
+// noOtherCalls and withOtherCalls tell spool.write whether the worker has other calls that a wait would hold
+// up.
 func noOtherCalls() bool   { return false }
 func withOtherCalls() bool { return true }
 

@@ -16,7 +16,7 @@ var errSlowCaller = errors.New("the caller reads too slowly, and there is no spa
 // its caller reads it.
 type spoolSpace struct {
 	log            *slog.Logger
-	usedBytes      atomic.Int64 // bytes of all files
+	usedBytes      atomic.Int64 // total size of the spools' temporary files
 	spoolsWithFile sync.Map     // used as a set; the keys are *spool
 }
 

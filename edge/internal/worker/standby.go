@@ -8,7 +8,7 @@ import (
 
 // When a workload (such as a Kubernetes Deployment) takes the function name of connected workers, the queue
 // drops their registrations. The workers stay connected on standby, without getting calls. The edge registers
-// them again once the workload is gone and none of its calls is stored.
+// them again once the workload is gone and the queue holds no more async calls or dead letters for it.
 
 // standbyRetryInterval is how often the edge tries to register the workers on standby.
 const standbyRetryInterval = 2 * time.Second
@@ -58,7 +58,7 @@ func (h *Hub) reregisterStandbyWorkers() {
 	defer h.mu.Unlock()
 	for c := range h.standbyConns {
 		if h.conns[c.id] == c {
-			h.pendingJoins[c] = struct{}{}
+			h.pendingRegistrations[c] = struct{}{}
 		} else {
 			delete(h.standbyConns, c)
 		}

@@ -26,7 +26,7 @@ type Transport struct {
 	// Token is the shared secret with which edges authenticate to each other.
 	Token string
 
-	kind callKind // kindEvent if the transport is only for events
+	kind callKind // kindEvent for a transport from ForEvents; otherwise kindSync, which covers async calls too
 
 	mu           sync.Mutex
 	backoffUntil map[string]time.Time // by worker ID; see rejectionBackoff
@@ -70,6 +70,7 @@ func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error
 	return tr.Replicas.RoundTripGRPC(request)
 }
 
+// openCall returns a new call to the worker, or a dial error if the worker accepts no calls of that kind.
 func (c *conn) openCall(kind callKind) (upstream.Exchange, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,14 +80,15 @@ func (c *conn) openCall(kind callKind) (upstream.Exchange, error) {
 	return c.newCall(), nil
 }
 
-func (tr *Transport) isBackingOff(id string) bool {
+// isBackingOff reports whether the worker has rejected a call within the last rejectionBackoff.
+func (tr *Transport) isBackingOff(workerID string) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	backoffEndsAt, ok := tr.backoffUntil[id]
+	backoffEndsAt, ok := tr.backoffUntil[workerID]
 	return ok && time.Now().Before(backoffEndsAt)
 }
 
-func (tr *Transport) startBackoff(id string) {
+func (tr *Transport) startBackoff(workerID string) {
 	now := time.Now()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -94,7 +96,7 @@ func (tr *Transport) startBackoff(id string) {
 		tr.backoffUntil = map[string]time.Time{}
 	}
 	maps.DeleteFunc(tr.backoffUntil, func(_ string, backoffEndsAt time.Time) bool { return now.After(backoffEndsAt) })
-	tr.backoffUntil[id] = now.Add(rejectionBackoff)
+	tr.backoffUntil[workerID] = now.Add(rejectionBackoff)
 }
 
 // relayedCall is the upstream.Exchange with a worker that is connected to another edge.
@@ -151,7 +153,7 @@ func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 }
 
 // awaitResponse reads the response header from the other edge. It calls onAccepted for each informational
-// response.
+// (1xx) response, with which that edge reports that the worker has accepted the call.
 func (c *relayedCall) awaitResponse(onAccepted func()) {
 	defer close(c.responseReady)
 	//nolint:bodyclose // the caller of ReadResponse closes the body

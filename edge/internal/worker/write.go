@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// replyDropQueueLength is the queue length from which replies are dropped. It protects against a worker that
-	// keeps sending requests without reading.
+	// replyDropQueueLength is the number of queued messages from which replies, such as those to a worker's
+	// Ping messages, are dropped. It protects against a worker that keeps sending without reading.
 	replyDropQueueLength = 1024
 	// maxCloseReasonBytes is the maximum length of the reason in a close frame, in bytes.
 	maxCloseReasonBytes = 123
@@ -50,7 +50,7 @@ type writer struct {
 	mu                       sync.Mutex
 	queue                    []outgoingMessage
 	pendingPing, pendingPong *string // payloads of control frames, which bypass the queue; nil if none
-	running                  bool
+	running                  bool    // the writing goroutine is running
 	closed                   bool
 }
 
@@ -92,8 +92,8 @@ func (w *writer) sendControl(messageType int, data string) {
 	w.startGoroutineLocked()
 }
 
-// close makes the writer reject further messages. It queues a close frame unless code is 0, and closes the
-// socket after closeLingerTimeout.
+// close makes the writer reject further messages. It queues a close frame with the WebSocket close code and
+// reason unless code is 0, and closes the socket after closeLingerTimeout.
 func (w *writer) close(code int, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

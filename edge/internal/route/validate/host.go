@@ -47,4 +47,6 @@ func OriginNotAllowed() Refusal {
 	}
 }
 
+// sharedRoutesHint ends the refusals above. Several project directories, each started with `slimfaas up`, can
+// share one local edge, and each has its own settings.
 const sharedRoutesHint = "Routes that belong to no single function need the setting in every running folder."

@@ -24,7 +24,7 @@ type Limits struct {
 type Request struct {
 	Method string
 	Target string              // the request target as sent
-	Header map[string][]string // canonical names
+	Header map[string][]string // keyed by canonical field name
 	// HostFunction is the name of the function that has claimed the request's host name with the annotation
 	// SlimFaas/Host. The request then goes to that function whatever its path. If it is empty, Target selects
 	// the route.
@@ -35,7 +35,7 @@ type Request struct {
 // that the request is accepted.
 type Refusal struct {
 	Status int
-	Type   string // without the prefix urn:slimfaas:
+	Type   string // the problem type, without the prefix urn:slimfaas:
 	Title  string
 	Detail string
 	Allow  []string // the allowed methods, for status 405
@@ -67,7 +67,9 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 		return r, Refusal{}
 	}
 	refusal := methodNotAllowed(request.Method, r.Family.Methods())
-	if r.Family == route.Counter { // the text below duplicates data.IDRule, whose package does I/O
+	if r.Family == route.Counter {
+		// A counter's path is /data/sets/{id}/{operation}, so a caller may have reached it with an ID that
+		// contains a slash. The text below duplicates data.IDRule, whose package does I/O.
 		refusal.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
 	}
 	return r, refusal

@@ -35,10 +35,10 @@ type Log struct {
 	maxLinesPerSecond int
 	now               func() time.Time
 
-	mu            sync.Mutex // guards all below
-	currentSecond int64      // the current Unix second
-	writtenLines  int        // lines written in that second
-	droppedLines  int        // lines dropped since the last warning about them
+	mu              sync.Mutex // guards all below
+	currentSecond   int64      // the current Unix second
+	linesThisSecond int        // lines written during currentSecond
+	droppedLines    int        // lines dropped since the last warning about them
 }
 
 // New returns a Log that writes at most maxLinesPerSecond lines per second.
@@ -83,13 +83,13 @@ func (l *Log) reserveLine(now time.Time) (droppedLines int, ok bool) {
 	defer l.mu.Unlock()
 	if s := now.Unix(); s != l.currentSecond {
 		droppedLines, l.droppedLines = l.droppedLines, 0
-		l.currentSecond, l.writtenLines = s, 0
+		l.currentSecond, l.linesThisSecond = s, 0
 	}
-	if l.writtenLines >= l.maxLinesPerSecond {
+	if l.linesThisSecond >= l.maxLinesPerSecond {
 		l.droppedLines++
 		return droppedLines, false
 	}
-	l.writtenLines++
+	l.linesThisSecond++
 	return droppedLines, true
 }
 

@@ -51,8 +51,8 @@ type Calls struct {
 }
 
 type histogram struct {
-	buckets    [NumBuckets]atomic.Uint64
-	totalNanos atomic.Uint64
+	buckets    [NumBuckets]atomic.Uint64 // calls in each duration bucket, not cumulative
+	totalNanos atomic.Uint64             // sum of all durations
 }
 
 // Record records a completed call.

@@ -17,13 +17,15 @@ const outcomeTTL = 10 * time.Minute
 // success is a single atomic addition. It is timestamped by the next Snapshot, which the edge takes every
 // second while there are calls. Outcomes is safe for concurrent use.
 type Outcomes struct {
-	unstampedSuccesses atomic.Uint64 // counted, but not yet in recentCalls or buckets
+	successesWithoutTimestamp atomic.Uint64 // counted, but not yet in recentCalls or buckets
 
-	mu                  sync.Mutex     // guards the fields below
-	recentCalls         []health.Call  // oldest first
-	buckets             []secondBucket // covering health.RateWindow, oldest first
-	lastAttemptAt       time.Time
-	slowAttemptDuration time.Duration
+	mu            sync.Mutex     // guards the fields below
+	recentCalls   []health.Call  // oldest first
+	buckets       []secondBucket // covering health.RateWindow, oldest first
+	lastAttemptAt time.Time      // when the latest attempt of an async call ended
+	// peakAttemptDuration is a decaying maximum of the durations of successful async attempts: each such
+	// attempt lowers it by an eighth, or raises it to its own duration.
+	peakAttemptDuration time.Duration
 }
 
 // secondBucket counts the calls that ended within one second.
@@ -32,12 +34,13 @@ type secondBucket struct {
 	endedCalls, failedCalls uint64
 }
 
+// isFailure reports whether a call failed. Status 0 means that there was no complete response.
 func isFailure(status int) bool { return status == 0 || status >= http.StatusInternalServerError }
 
 // Record adds a call that ended with the given status. Status 0 means that there was no complete response.
 func (o *Outcomes) Record(status int) {
 	if !isFailure(status) {
-		o.unstampedSuccesses.Add(1)
+		o.successesWithoutTimestamp.Add(1)
 		return
 	}
 	o.mu.Lock()
@@ -55,7 +58,7 @@ func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 	defer o.mu.Unlock()
 	o.lastAttemptAt = time.Now()
 	if !isFailure(status) {
-		o.slowAttemptDuration = max(duration, o.slowAttemptDuration-o.slowAttemptDuration/8) // a decaying maximum
+		o.peakAttemptDuration = max(duration, o.peakAttemptDuration-o.peakAttemptDuration/8)
 	}
 }
 
@@ -65,7 +68,7 @@ func (o *Outcomes) Snapshot(now time.Time) health.RecentCalls {
 	defer o.mu.Unlock()
 	o.expireAndTimestamp(now)
 	calls := health.RecentCalls{
-		Latest: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, SlowAttemptDuration: o.slowAttemptDuration,
+		Latest: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, SlowAttemptDuration: o.peakAttemptDuration,
 	}
 	for _, bucket := range o.buckets {
 		calls.FinishedInWindow, calls.FailedInWindow = calls.FinishedInWindow+bucket.endedCalls,
@@ -82,7 +85,7 @@ func (o *Outcomes) expireAndTimestamp(now time.Time) {
 	for len(o.recentCalls) > 0 && now.Sub(o.recentCalls[0].FinishedAt) > outcomeTTL {
 		o.recentCalls = o.recentCalls[1:]
 	}
-	if n := o.unstampedSuccesses.Swap(0); n > 0 {
+	if n := o.successesWithoutTimestamp.Swap(0); n > 0 {
 		o.add(health.Call{FinishedAt: now}, n)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
-// healthTimeout is how long a scrape waits for the queue and the other edges.
+// healthTimeout is how long a scrape waits for the queue and the other edges to report their health.
 const healthTimeout = 250 * time.Millisecond
 
 var (

@@ -28,7 +28,8 @@ type Collector struct {
 	LargeUploads func() int64 `json:"Uploads"`
 	// Conns returns the public listener's open connections, and how many it has closed to enforce its limit.
 	Conns func() (open int, rejected uint64) `json:"Conns"`
-	// EventLoopCalls returns the number of sync calls that the event loop has served.
+	// EventLoopCalls returns the number of sync calls that the event loop, the proxy's fast path that
+	// bypasses net/http, has served.
 	EventLoopCalls func() uint64 `json:"Looped"`
 	// ShedRequests returns the number of requests rejected because of CPU overload.
 	ShedRequests func() uint64 `json:"Shed"`
@@ -50,21 +51,21 @@ var (
 		"function")
 	deliveriesDesc = newDesc("slimfaas_edge_deliveries", "Async tries and event calls under way on this edge.",
 		"function")
-	epochDesc        = newDesc("slimfaas_edge_table_epoch", "Epoch of the newest record this edge has applied.")
+	tableEpochDesc   = newDesc("slimfaas_edge_table_epoch", "Epoch of the newest record this edge has applied.")
 	functionsDesc    = newDesc("slimfaas_edge_functions", "Functions this edge knows.")
 	busConnectedDesc = newDesc("slimfaas_edge_bus_connected", "1 while this edge has a connection to the bus.")
-	sessionDesc      = newDesc("slimfaas_edge_session", "This edge's session in the queue; 0 while it has none.")
+	queueSessionDesc = newDesc("slimfaas_edge_session", "This edge's session in the queue; 0 while it has none.")
 	attemptsHeldDesc = newDesc("slimfaas_edge_tries_held", "Async tries this edge holds.")
-	uploadsDesc      = newDesc("slimfaas_edge_uploads", "Bodies over 1 MiB that this edge is taking.")
+	largeUploadsDesc = newDesc("slimfaas_edge_uploads", "Bodies over 1 MiB that this edge is taking.")
 	connsDesc        = newDesc("slimfaas_edge_connections",
 		"Connections open on the public listener, upgraded ones left out.")
 	rejectedConnsDesc = prometheus.NewDesc("slimfaas_edge_connections_turned_away_total",
 		"Connections of the public listener that were closed to keep EDGE_MAX_CONNECTIONS.", nil, nil)
 	eventLoopCallsDesc = prometheus.NewDesc("slimfaas_edge_event_loop_calls_total",
 		"Sync calls that the event loop has made from beginning to end (EDGE_EVENT_LOOP).", nil, nil)
-	shedDesc = prometheus.NewDesc("slimfaas_edge_overload_refused_total",
+	shedRequestsDesc = prometheus.NewDesc("slimfaas_edge_overload_refused_total",
 		"Requests refused because this edge used too much of its processors (EDGE_RATE_LIMIT).", nil, nil)
-	suspicionsDesc = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total",
+	replicasAvoidedDesc = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total",
 		"How often a replica was passed over from then on, because connections to it, or calls of it in a row, failed.",
 		nil, nil)
 	delegatedEventsDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
@@ -83,9 +84,11 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, epochDesc, functionsDesc, busConnectedDesc, sessionDesc,
-		attemptsHeldDesc, uploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
-		shedDesc, suspicionsDesc, delegatedEventsDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc, requestsDesc,
+		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, tableEpochDesc, functionsDesc, busConnectedDesc,
+		queueSessionDesc,
+		attemptsHeldDesc, largeUploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
+		shedRequestsDesc, replicasAvoidedDesc, delegatedEventsDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc,
+		requestsDesc,
 		requestSecondsDesc,
 	} {
 		ch <- d
@@ -110,22 +113,23 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	collectRequests(ch, c.Requests)
 	sendGauge(functionsDesc, float64(len(functions)))
-	sendGauge(epochDesc, float64(c.Functions.Epoch()))
+	// The epoch increases whenever another scaler becomes the leader.
+	sendGauge(tableEpochDesc, float64(c.Functions.Epoch()))
 	busConnected := 0.0
 	if c.BusConnected() {
 		busConnected = 1
 	}
 	sendGauge(busConnectedDesc, busConnected)
 	sessionID, attempts := c.QueueSession()
-	sendGauge(sessionDesc, float64(sessionID))
+	sendGauge(queueSessionDesc, float64(sessionID))
 	sendGauge(attemptsHeldDesc, float64(attempts))
-	sendGauge(uploadsDesc, float64(c.LargeUploads()))
+	sendGauge(largeUploadsDesc, float64(c.LargeUploads()))
 	open, rejected := c.Conns()
 	sendGauge(connsDesc, float64(open))
 	ch <- prometheus.MustNewConstMetric(rejectedConnsDesc, prometheus.CounterValue, float64(rejected))
 	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.EventLoopCalls()))
-	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.ShedRequests()))
-	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue,
+	ch <- prometheus.MustNewConstMetric(shedRequestsDesc, prometheus.CounterValue, float64(c.ShedRequests()))
+	ch <- prometheus.MustNewConstMetric(replicasAvoidedDesc, prometheus.CounterValue,
 		float64(c.Functions.TimesReplicasAvoided()))
 	deliveredByPeer, declined, timedOut := c.DelegatedEventCounts()
 	for outcome, n := range map[string]uint64{"helped": deliveredByPeer, "not_taken": declined, "silent": timedOut} {

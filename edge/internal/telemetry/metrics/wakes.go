@@ -8,8 +8,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// WakeHistogram is a histogram of how long requests waited for a replica, by phase. It has no function label, which
-// would create too many series. The Server-Timing header has the phases of each call.
+// WakeHistogram is a histogram of how long requests waited for a replica, by phase of the cold start: "wake"
+// lasts until a scaler asks for a replica, "start" until the replica has an address, and "probe" until it is
+// usable. It has no function label, which would create too many series. The Server-Timing header has the
+// phases of each call.
 type WakeHistogram struct{ *prometheus.HistogramVec }
 
 // NewWakeHistogram returns the histogram. Its buckets range from 1 ms, for a replica that was almost ready, to an

@@ -15,13 +15,16 @@ import (
 // gatherTimeout is how long other edges have to respond.
 const gatherTimeout = 250 * time.Millisecond
 
-// FindOnAllEdges returns the delivery attempts that match query, from this log and from the other edges. If it
-// returns an error, the attempts are incomplete but include those of this edge.
+// FindOnAllEdges returns the delivery attempts that match query, from this log and from the other edges.
+// askOtherEdges sends a request on the given bus subject, and returns the encoded responses that arrive
+// within the given timeout. If FindOnAllEdges returns an error, the attempts are incomplete but include those
+// of this edge.
 func (l *AttemptLog) FindOnAllEdges(
 	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error),
 ) ([]*wire.Attempt, error) {
+	// Name this edge as the requester, so that it does not respond to its own query.
 	query.Edge = l.EdgeName
 	attempts := l.Find(query).GetAttempts()
 	responses, err := askOtherEdges(ctx, wire.SubjectAttempts, query, gatherTimeout)

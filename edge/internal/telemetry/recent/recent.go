@@ -59,7 +59,8 @@ func (l *AttemptLog) Add(a *wire.Attempt) {
 	r.oldestIndex = (r.oldestIndex + 1) % ringSize
 }
 
-// AddEvent records the deliveries of an event that has just finished.
+// AddEvent records the deliveries of the named event, which finished at nowUnixMs. results has one entry for
+// each replica to which the event was sent.
 func (l *AttemptLog) AddEvent(event string, nowUnixMs int64, results []*wire.EventResult) {
 	for _, r := range results {
 		l.Add(&wire.Attempt{
@@ -70,8 +71,8 @@ func (l *AttemptLog) AddEvent(event string, nowUnixMs int64, results []*wire.Eve
 	}
 }
 
-// Find returns the attempts of the call that query names or, if it names no call, of its function, newest
-// first.
+// Find returns this edge's attempts for the call ID in query or, if query has none, for its function, newest
+// first. wire.AttemptsAsk is the bus message with which edges query each other's logs.
 func (l *AttemptLog) Find(query *wire.AttemptsAsk) *wire.Attempts {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,6 +19,7 @@ func FlushAll(ctx context.Context, bus *nc.Bus, expectedResponses int) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var responseCount atomic.Int64
+	// wire.StatsAsk is an empty message, which serves as both the request and the confirmation.
 	unsubscribe, err := bus.RequestStream(wire.SubjectStatsFlush, &wire.StatsAsk{}, func(_ []byte, err error) {
 		if err != nil || responseCount.Add(1) >= int64(expectedResponses) {
 			cancel()

@@ -16,7 +16,8 @@ import (
 // sampleInterval is the finest resolution of the statistics.
 const sampleInterval = 10 * time.Second
 
-// Run samples the counters at the end of each interval and submits their increase, until ctx ends.
+// Run samples the counters at the end of each sampleInterval, until ctx ends. It adds their increase to
+// outbox, which buffers the entries and sends them to the queue.
 func Run(ctx context.Context, functions *replica.Set, outbox *stats.Outbox) {
 	s := &sampler{functions: functions, addEntry: outbox.Add, lastSampleAt: time.Now()}
 	var sender sync.WaitGroup
@@ -37,11 +38,13 @@ type sampler struct {
 	lastTotals   map[*replica.Function]callTotals
 }
 
+// callTotals holds a function's cumulative counters.
 type callTotals struct {
-	calls, errors uint64
-	seconds       float64
+	calls, failedCalls uint64
+	durationSeconds    float64
 }
 
+// sampleAll adds an entry for each function that was called since the last sample.
 func (s *sampler) sampleAll(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,18 +66,18 @@ func (s *sampler) sampleAll(now time.Time) {
 // addDeltaEntry adds an entry if the function was called since the last sample, and returns its current totals.
 func (s *sampler) addDeltaEntry(f *replica.Function, sampledAt time.Time) (current callTotals) {
 	lastTotals := s.lastTotals[f]
-	current.calls, current.errors = f.Calls.Totals()
+	current.calls, current.failedCalls = f.Calls.Totals()
 	if current.calls == lastTotals.calls {
 		return lastTotals
 	}
 	for _, calls := range f.Calls.ByKind {
 		for _, class := range calls.Stats() {
-			current.seconds += class.TotalSeconds
+			current.durationSeconds += class.TotalSeconds
 		}
 	}
 	s.addEntry(sampledAt, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
-		Calls: uint32(current.calls - lastTotals.calls), Errors: uint32(current.errors - lastTotals.errors),
-		Seconds: float32(current.seconds - lastTotals.seconds),
+		Calls: uint32(current.calls - lastTotals.calls), Errors: uint32(current.failedCalls - lastTotals.failedCalls),
+		Seconds: float32(current.durationSeconds - lastTotals.durationSeconds),
 	}}})
 	return current
 }

@@ -82,6 +82,8 @@ func unsupportedPropagators(list string) string {
 	return strings.Join(unsupported, ", ")
 }
 
+// tracingEnabled reports whether the OpenTelemetry variables ask for traces to be exported. It returns an
+// error if they name an unsupported exporter or protocol.
 func tracingEnabled(getenv func(string) string) (bool, error) {
 	if strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true") {
 		return false, nil
@@ -136,7 +138,8 @@ func (t *Tracer) StartRequest(r *http.Request) (*http.Request, RequestSpan) {
 	return r.WithContext(ctx), RequestSpan{span}
 }
 
-// End ends the span. function is empty if the request matched none, and status is 0 if no response was sent.
+// End ends the span. function is empty if the request matched none, status is 0 if no response was sent, and
+// aborted means that the response was cut short.
 func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	if s.span == nil {
 		return

@@ -14,7 +14,8 @@ import (
 // FrameType identifies the part of a sync call that a frame carries.
 type FrameType byte
 
-// The types of frames.
+// The types of frames. A request or response consists of a Start frame with its header, any number of Chunk
+// frames with its body, and an End frame. Either side may send Cancel to abort the call.
 const (
 	RequestStart  FrameType = 0x10
 	RequestChunk  FrameType = 0x11
@@ -26,10 +27,11 @@ const (
 )
 
 const (
-	// FrameHeaderSize is the number of bytes that precede a frame's payload.
+	// FrameHeaderSize is the number of bytes that precede a frame's payload: the type (1 byte), the call ID
+	// (36), the flags (1) and the payload length (4).
 	FrameHeaderSize = 42
-	callIDSize      = 36
-	flagLastFrame   = 1
+	callIDSize      = 36 // bytes; a shorter ID is padded with spaces
+	flagLastFrame   = 1  // set in the flags byte of an End frame
 )
 
 // Frame is the header of a binary message.

@@ -30,8 +30,8 @@ const (
 	// DefaultMaxMessageSize is the message size, in bytes, that every client accepts. A worker may announce a
 	// larger limit, but not a smaller one.
 	DefaultMaxMessageSize = 1 << 20
-	// maxDepth limits the nesting of a worker's JSON.
-	maxDepth = 32
+	// maxJSONDepth limits the nesting of a worker's JSON.
+	maxJSONDepth = 32
 	// maxCorrelationIDLength limits the correlationId, in bytes, because replies echo it.
 	maxCorrelationIDLength = 256
 )
@@ -39,7 +39,7 @@ const (
 // Message is a text message from a worker.
 type Message struct {
 	Type          Type            `json:"Type"`
-	CorrelationID string          `json:"CorrelationID"`
+	CorrelationID string          `json:"CorrelationID"` // chosen by the sender and echoed in the reply
 	Payload       json.RawMessage `json:"Payload"`
 }
 
@@ -50,7 +50,7 @@ func ParseMessage(text []byte) (Message, error) {
 	if !utf8.Valid(text) || !json.Valid(text) {
 		return m, errors.New("a text message is no JSON")
 	}
-	if nestingDepth(text) > maxDepth {
+	if nestingDepth(text) > maxJSONDepth {
 		return m, errors.New("a text message is nested more than 32 levels deep")
 	}
 	if err := json.Unmarshal(text, &m); err != nil || len(m.CorrelationID) > maxCorrelationIDLength {
@@ -83,9 +83,9 @@ func nestingDepth(text []byte) (maxLevel int) {
 // payload is malformed or the status is not a final one.
 func (m Message) ParseResult() (callID string, status int, ok bool) {
 	r := struct {
-		ElementID  string `json:"ElementID"`
+		ElementID  string `json:"ElementID"` // the protocol's name for the call ID
 		StatusCode int    `json:"StatusCode"`
-	}{m.CorrelationID, 200}
+	}{m.CorrelationID, 200} // defaults for fields that the payload omits
 	err := json.Unmarshal(m.Payload, &r)
 	return strings.ToLower(r.ElementID), r.StatusCode, err == nil && r.StatusCode >= 200 && r.StatusCode <= 999
 }
@@ -176,6 +176,8 @@ func (r Request) EventPrefix(id, name string) MessagePrefix {
 	}{EventName: name, Request: r})
 }
 
+// encodePrefix encodes a message and cuts it off where the body begins. The last field of payload must be the
+// body, as an empty string.
 func encodePrefix(t Type, correlationID string, payload any) MessagePrefix {
 	text := encodeMessage(t, correlationID, payload)
 	return text[:len(text)-len(MessageSuffix)]
@@ -188,5 +190,6 @@ func MaxBodySize(maxMessageBytes int64, host, target string, headers map[string]
 	request := NewRequest("", target)
 	request.Headers["Host"] = []string{host, host}
 	encodedHeaders, _ := json.Marshal(headers)
+	// Base64 encodes 3 bytes in 4.
 	return max(0, maxMessageBytes-overhead-int64(len(request.StartFrame(""))+len(encodedHeaders))) / 4 * 3
 }

@@ -38,16 +38,20 @@ const (
 // maxListLength limits the length of each list in a configuration.
 const maxListLength = 256
 
-type configuration struct {
-	DependsOn                                        []string         `json:"DependsOn"`
-	SubscribeEvents                                  []visibilityRule `json:"SubscribeEvents"`
-	PathsStartWithVisibility                         pathRules        `json:"PathsStartWithVisibility"`
-	DefaultVisibility                                enumValue        `json:"DefaultVisibility"`
-	DefaultTrust                                     enumValue        `json:"DefaultTrust"`
-	Configuration                                    string           `json:"Configuration"`
-	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool             `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
-	NumberParallelRequest                            int32            `json:"NumberParallelRequest"`
-	NumberParallelRequestPerPod                      int32            `json:"NumberParallelRequestPerPod"`
+// workerConfig is the configuration in a Register message. Its fields are named after the annotations of a
+// deployed function in SlimFaas for .NET, and have the same meaning (see function.Specification).
+type workerConfig struct {
+	DependsOn                []string         `json:"DependsOn"`
+	SubscribeEvents          []visibilityRule `json:"SubscribeEvents"`
+	PathsStartWithVisibility pathRules        `json:"PathsStartWithVisibility"`
+	DefaultVisibility        enumValue        `json:"DefaultVisibility"`
+	DefaultTrust             enumValue        `json:"DefaultTrust"`
+	// Configuration holds timeouts and retries as JSON, like the annotation SlimFaas/Configuration.
+	Configuration                                    string `json:"Configuration"`
+	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool   `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
+	// These limit the concurrent calls of the whole function and of one worker, respectively.
+	NumberParallelRequest       int32 `json:"NumberParallelRequest"`
+	NumberParallelRequestPerPod int32 `json:"NumberParallelRequestPerPod"`
 }
 
 // enumValue is the value of a .NET enum, given by name or by number. It is empty if the field was not set.
@@ -122,8 +126,8 @@ func (r *pathRules) UnmarshalJSON(b []byte) error {
 //nolint:staticcheck,revive // refusals are sentences
 func ParseRegistration(payload []byte) (*Registration, error) {
 	var request struct {
-		FunctionName  string        `json:"FunctionName"`
-		Configuration configuration `json:"Configuration"`
+		FunctionName  string       `json:"FunctionName"`
+		Configuration workerConfig `json:"Configuration"`
 	}
 	c, defaults := &request.Configuration, function.Default()
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)
@@ -153,7 +157,7 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 }
 
 // buildSpec sets r.Spec and r.Warnings from c.
-func (r *Registration) buildSpec(c *configuration) {
+func (r *Registration) buildSpec(c *workerConfig) {
 	annotations := map[string]string{}
 	if strings.HasPrefix(strings.TrimSpace(c.Configuration), "{") { // older clients send free text here
 		annotations[function.AnnotationConfiguration] = c.Configuration
@@ -174,6 +178,7 @@ func (r *Registration) buildSpec(c *configuration) {
 	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = c.ReplicasStartAsSoonAsOneFunctionRetrieveARequest
 	spec.DependsOn = slices.Compact(slices.Sorted(slices.Values(c.DependsOn)))
 	spec.DefaultVisibility = c.DefaultVisibility.toVisibility(function.Public)
+	// A worker that does not state its trust level is trusted.
 	if c.DefaultTrust.isRestrictive("Trusted", false) {
 		spec.DefaultTrust = function.Untrusted
 	}
