@@ -132,6 +132,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+// runCommand runs the named subcommand, and returns its exit status and its combined stdout and stderr.
 func runCommand(t *testing.T, name string, environ []string) (status int, out string) {
 	t.Helper()
 	var output bytes.Buffer

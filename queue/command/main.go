@@ -47,7 +47,7 @@ func Main() {
 	queueProgram.Main()
 }
 
-// subcommands returns the operator subcommands by name.
+// subcommands returns rejoin and the operator subcommands by name.
 func subcommands() map[string]func(context.Context, []string, program.Terminal) error {
 	byName := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": runRejoin}
 	for _, name := range operate.Names() {

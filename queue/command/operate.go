@@ -29,7 +29,8 @@ type operatorConfig struct {
 // runOperatorCommand runs the cluster administration subcommand named by args[0].
 func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) error {
 	var c operatorConfig
-	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil { // warnings are reported by the node itself
+	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
+		// the discarded result holds warnings, which the node itself reports
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
 	if c.Name == "" {

@@ -64,7 +64,7 @@ type Config struct {
 	Safety
 
 	EnableProfiling      bool          // serve pprof on the admin listener
-	HousekeepingInterval time.Duration // 0 selects the default of dispatch.Limits
+	HousekeepingInterval time.Duration // how often retention limits are enforced; 0 selects the default
 	Log                  *slog.Logger
 }
 
@@ -90,10 +90,12 @@ type App struct {
 	// openedNode holds node once it is open. TLS handshakes on the bus routes read it, and they can begin
 	// earlier.
 	openedNode atomic.Pointer[raftnode.Node]
-	draining   atomic.Bool
+	// draining is set once shutdown has begun.
+	draining atomic.Bool
 
 	// homeNamespaceUnset wakes recordHomeNamespace. It is signaled when the function table has a Kubernetes
-	// workload while the home namespace (see package naming) is not yet recorded.
+	// workload while the home namespace, whose calls are stored under unqualified function names, is not yet
+	// recorded.
 	homeNamespaceUnset notify.Signal
 }
 
@@ -120,7 +122,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}
 	defer func() {
 		if err != nil {
-			a.close()
+			a.closeAfterFailedNew()
 		}
 	}()
 
@@ -328,6 +330,7 @@ func (a *App) Run(ctx context.Context) error {
 		a.log.Warn("draining the API failed", "err", servingErr)
 	}
 	a.busClient.Close()
+	// Ask the bus clients to reconnect to other nodes, and then stop the bus server.
 	a.busServer.LameDuck()
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftStopTimeout)
 	defer cancel()
@@ -338,8 +341,8 @@ func (a *App) Run(ctx context.Context) error {
 	return errors.Join(failure, nodeErr, backgroundErr)
 }
 
-// close releases what a failed call to New has opened.
-func (a *App) close() {
+// closeAfterFailedNew releases what a failed call to New has opened.
+func (a *App) closeAfterFailedNew() {
 	if a.apiServer != nil {
 		a.apiServer.Close()
 	}

@@ -27,8 +27,10 @@ import (
 // cluster is a set of in-process queue nodes with real Raft, disks, bus and RPC. There is no scaler: tests
 // fill the function table directly.
 type cluster struct {
-	t                    *testing.T
-	nodes                []*testNode
+	t *testing.T
+	// An element of nodes is nil once stopNode has stopped that node.
+	nodes []*testNode
+	// tokens holds the RPC bearer tokens by role.
 	tokens               map[string]string
 	secretsDir           string
 	members              []Member
@@ -227,6 +229,7 @@ func newID() []byte {
 	return id
 }
 
+// submit sends ops to the queue in one request, and returns one result for each.
 func (c *cluster) submit(client wireconnect.QueueServiceClient, ops ...*wire.Op) []*wire.OpResult {
 	c.t.Helper()
 	resp, err := client.Submit(c.t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: ops}))
@@ -261,6 +264,7 @@ func (c *cluster) submitCall(client wireconnect.QueueServiceClient, function str
 	return id
 }
 
+// getCall returns the call with this ID, after waiting up to wait for it to finish.
 func (c *cluster) getCall(client wireconnect.QueueServiceClient, id []byte, wait time.Duration) *wire.Call {
 	c.t.Helper()
 	resp, err := client.GetCall(c.t.Context(),
@@ -371,6 +375,8 @@ func (e *fakeEdge) send(msg *wire.DeliverUp) {
 	}
 }
 
+// nextMessage returns the next message from the queue. description names the expected message if none
+// arrives.
 func (e *fakeEdge) nextMessage(description string) *wire.DeliverDown {
 	e.c.t.Helper()
 	select {
@@ -424,6 +430,7 @@ func (e *fakeEdge) respond(grant *wire.Grant, status uint32) {
 	e.sendResult(grant, wire.TryOutcome_TRY_OUTCOME_ANSWERED, status)
 }
 
+// expectAck waits until the queue acknowledges the result of the granted attempt, and checks the code.
 func (e *fakeEdge) expectAck(grant *wire.Grant, code wire.Code) {
 	e.c.t.Helper()
 	for {

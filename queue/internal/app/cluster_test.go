@@ -483,7 +483,7 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 		callerGroup.Go(func() {
 			for range callsPerCaller {
 				id := newID()
-				for ctx.Err() == nil && !c.tryAccept(ctx, id) {
+				for ctx.Err() == nil && !c.trySubmitCall(ctx, id) {
 					time.Sleep(5 * time.Millisecond) // back off during a leader change
 				}
 				accepted.Store(string(id), true)
@@ -524,7 +524,8 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 	})
 }
 
-func (c *cluster) tryAccept(ctx context.Context, id []byte) bool {
+// trySubmitCall offers a call of function f to each node in turn, and reports whether one accepted it.
+func (c *cluster) trySubmitCall(ctx context.Context, id []byte) bool {
 	for _, r := range c.nodes {
 		resp, err := c.clientAs("edge", r).Submit(ctx,
 			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(id, "f", string(id))}}))

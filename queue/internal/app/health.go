@@ -34,6 +34,7 @@ func (a *App) checkReady() error {
 	}
 	isMember, _ := a.node.OwnMembership()
 	mayVote, noVoteReason := a.node.AdmissionStatus()
+	// sinceLeaderContact is negative if this node has never heard from a leader.
 	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {
 	case !mayVote:
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))

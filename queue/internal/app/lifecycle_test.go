@@ -32,6 +32,7 @@ func (c *cluster) submitCallWith(
 	return id
 }
 
+// withIdempotencyKey sets a call's idempotency key. Calls with the same hash count as the same request.
 func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 	return func(a *wire.Accept) {
 		a.IdempotencyKey, a.RequestHash = key, bytes.Repeat([]byte{hash}, wire.RequestHashSize)

@@ -17,16 +17,17 @@ import (
 // namespace "own".
 type kubeQueue struct {
 	*cluster
-	leader       *testNode
-	client       wireconnect.QueueServiceClient
-	edge         *fakeEdge
-	epoch        uint64
+	leader *testNode
+	client wireconnect.QueueServiceClient
+	edge   *fakeEdge
+	// scalerEpoch is incremented for each published table, as if a new scaler had become the leader.
+	scalerEpoch  uint64
 	scaledToZero bool // workloads are published without replicas
 }
 
-func newKubeQueue(t *testing.T, size int, change ...func(*Config)) *kubeQueue {
+func newKubeQueue(t *testing.T, size int, configure ...func(*Config)) *kubeQueue {
 	t.Helper()
-	k := &kubeQueue{cluster: newCluster(t, size, change...)}
+	k := &kubeQueue{cluster: newCluster(t, size, configure...)}
 	k.connectEdge()
 	return k
 }
@@ -41,7 +42,7 @@ func (k *kubeQueue) connectEdge() {
 // StatefulSets do.
 func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	k.t.Helper()
-	k.epoch++
+	k.scalerEpoch++
 	watched := strings.Split(namespaces, ",")
 	spec := function.Default()
 	withRetryDelays()(&spec)
@@ -50,7 +51,7 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 		dot := strings.LastIndexByte(workload, '.')
 		record := &wire.FunctionRecord{
 			Name: workload, Workload: workload, Namespace: workload[dot+1:], OwnNamespace: "own", Kind: "StatefulSet",
-			Version: &wire.Version{Epoch: k.epoch, Seq: uint64(len(records) + 1)}, Specification: function.Encode(spec),
+			Version: &wire.Version{Epoch: k.scalerEpoch, Seq: uint64(len(records) + 1)}, Specification: function.Encode(spec),
 		}
 		if len(watched) == 1 && namespaces != "*" {
 			record.Name = workload[:dot]
@@ -63,7 +64,7 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	for _, r := range k.nodes {
 		if r != nil {
 			r.nameResolver.SetWatchedNamespaces(watched)
-			r.functionTable.ReplaceAll(records, &wire.Version{Epoch: k.epoch, Seq: uint64(len(records))})
+			r.functionTable.ReplaceAll(records, &wire.Version{Epoch: k.scalerEpoch, Seq: uint64(len(records))})
 			r.functionTable.MarkSynced()
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // nodeAdapter adapts the Raft node to the interfaces of package rpc. It converts errors and membership types.
 type nodeAdapter struct{ *raftnode.Node }
 
-// Propose appends commands to the Raft log and returns their results.
+// Propose appends commands to the Raft log, and returns their results and the index of the log entry.
 func (n nodeAdapter) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	results, index, err := n.Node.Propose(ctx, commands)
 	return results, index, toRPCError(err)
@@ -33,7 +33,7 @@ func toRPCError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raftnode.ErrOutcomeUnknown):
-		// outcome unknown; checked first, because it may wrap the errors below
+		// This case comes first, because such an error may also wrap the errors below.
 		return fmt.Errorf("%w: %w", rpc.ErrOutcomeUnknown, err)
 	case errors.As(err, &notLeader):
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
@@ -54,8 +54,8 @@ func (n nodeAdapter) apiAddressOf(name string) string {
 	return ""
 }
 
-// leaderName returns the name of the leader, or "" if none is known. A newly elected node names itself only
-// after it has caught up with the log.
+// leaderName returns the name of the leader, or "" if none is known. It names this node only while the node
+// itself believes that it is the leader.
 func (n nodeAdapter) leaderName() string {
 	leader := n.Leader()
 	if leader == n.Name() && !n.IsLeader() {

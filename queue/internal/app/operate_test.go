@@ -71,14 +71,16 @@ func (c *cluster) mustRunCommand(args ...string) string {
 // startJoiningNode starts a node that waits for `queue add`.
 func (c *cluster) startJoiningNode(name string, configure ...func(*Config)) *testNode {
 	c.t.Helper()
-	ports := testkit.FreeAddresses(c.t, 3)
-	c.members = append(c.members, Member{Name: name, RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2]})
+	addresses := testkit.FreeAddresses(c.t, 3)
+	c.members = append(c.members, Member{
+		Name: name, RaftAddress: addresses[0], APIAddress: addresses[1], RoutesAddress: addresses[2],
+	})
 	config := Config{
 		Node: Node{
 			Name: name, DataDir: c.t.TempDir(), Members: slices.Clone(c.members), Join: true, SecretsDir: c.secretsDir,
 		},
 		Listen: Listen{
-			RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2], BusAddress: "127.0.0.1:0",
+			RaftAddress: addresses[0], APIAddress: addresses[1], RoutesAddress: addresses[2], BusAddress: "127.0.0.1:0",
 			AdminAddress: "127.0.0.1:0",
 		},
 		Log: testLog(c.t),

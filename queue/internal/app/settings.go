@@ -22,15 +22,16 @@ const settingsPrefix = "QUEUE_"
 // are the descriptions that users see. In them, the "bus" is the embedded NATS server, and a "dead" call is
 // one that failed permanently and is kept as a dead letter.
 type Node struct {
-	Name       string           `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
-	DataDir    string           `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
-	Members    Members          `env:"MEMBERS" doc:"The founding nodes, equal on each node: comma list of name=host[:raft:api:routes], by default with ports 3262, 3263 and 6222. Later the Raft log names the members, and this list only gives addresses. Empty: this node alone."`
+	Name    string  `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
+	DataDir string  `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
+	Members Members `env:"MEMBERS" doc:"The founding nodes, equal on each node: comma list of name=host[:raft:api:routes], by default with ports 3262, 3263 and 6222. Later the Raft log names the members, and this list only gives addresses. Empty: this node alone."`
+	// Join makes a node with an empty data directory wait to be added to an existing cluster.
 	Join       bool             `env:"JOIN" doc:"With an empty data directory, wait for 'queue add' under a never used name. QUEUE_MEMBERS lists this node and existing members. A member without its directory needs QUEUE_REJOIN instead."`
 	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage of the Raft log: segments (one fsync a batch) or bolt (two, and more processor time). A start moves bolt into segments, never back."`
 	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md)."`
 }
 
-// Complete defaults Name to the host name.
+// Complete fills in the default that is known only at run time: an empty Name becomes the host name.
 func (node *Node) Complete() (err error) {
 	if node.Name != "" {
 		return nil
@@ -49,23 +50,35 @@ type Listen struct {
 	BusAddress    string `env:"BUS_ADDRESS" envDefault:":4222" doc:"Listen address of the bus, for edges and scalers."`
 	RoutesAddress string `env:"ROUTES_ADDRESS" envDefault:":6222" doc:"Listen address of the bus, for the other nodes."`
 	AdminAddress  string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address of /metrics, /health and /ready."`
-	Insecure      bool   `env:"INSECURE" doc:"Allow internal links without TLS on addresses that other machines reach."`
+	// Insecure allows unencrypted internal links on addresses other than loopback.
+	Insecure bool `env:"INSECURE" doc:"Allow internal links without TLS on addresses that other machines reach."`
 }
 
 // Retention holds the settings that limit how much the queue stores, and for how long.
 type Retention struct {
-	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
-	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
-	HistoryAge      time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
-	HistoryCount    uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
-	DeadCount       uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
-	DeadPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
-	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
-	DeadAge         time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
-	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
-	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
-	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
-	StoreBytes      uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
+	// MaxUnfinished limits the waiting and running async calls of all functions together.
+	MaxUnfinished uint64 `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
+	// SharePercent is how much of the queue's capacity one function, or all keyless external callers, may
+	// use.
+	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
+	// HistoryAge and HistoryCount limit the retention of succeeded and cancelled calls.
+	HistoryAge   time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
+	HistoryCount uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
+	// DeadCount and DeadPerFunction limit the number of dead letters, in total and for each function.
+	DeadCount       uint64 `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
+	DeadPerFunction uint64 `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
+	// MaxKeys limits the number of stored idempotency keys.
+	MaxKeys uint64 `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
+	// DeadAge is how long a dead letter is kept.
+	DeadAge        time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
+	MaxUploadBytes uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
+	// UploadIdle is how long an upload may go without a new part before it is dropped.
+	UploadIdle time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
+	// StatsBytes limits the size of the call statistics.
+	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
+	// StoreBytes limits the total size of the values and files in the /data API.
+	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
+	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
@@ -76,10 +89,14 @@ type Retention struct {
 type Safety struct {
 	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
 	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
-	DiskRefuse      float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
-	DiskHandOver    float64       `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
-	DiskBallast     int64         `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
-	Rejoin          string        `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
+	// DiskRefuse is the disk usage, in percent, from which new async calls are rejected.
+	DiskRefuse float64 `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
+	// DiskHandOver is the disk usage, in percent, from which the node transfers leadership to another node.
+	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
+	// DiskBallast is the size of the ballast file in bytes.
+	DiskBallast int64 `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
+	// Rejoin is the installation ID of the cluster from which a member that lost its data may copy the state.
+	Rejoin string `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
 }
 
 // Validate implements settings.Validator.

@@ -15,6 +15,7 @@ import (
 // reach, unless QUEUE_INSECURE is set.
 func (a *App) openTLS() (err error) {
 	c := a.config
+	// The result is nil if the secrets directory has no certificates.
 	a.tlsFiles, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
 	if err != nil || a.tlsFiles != nil {
 		return err

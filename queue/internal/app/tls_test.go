@@ -20,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
+// writeCertificate writes a certificate for names, signed by ca and valid for an hour, to dir.
 func writeCertificate(t *testing.T, ca *tlsconf.Authority, dir string, names ...string) {
 	t.Helper()
 	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// putPartOp returns the operation that stores one part of a call's body for the edge with this session ID.
 func putPartOp(id []byte, session uint64, number uint32, data []byte) *wire.Op {
 	return &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{Id: id, Session: session, Number: number, Data: data}}}
 }

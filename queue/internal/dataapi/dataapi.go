@@ -35,7 +35,9 @@ type Node interface {
 	// node that is not the leader.
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
+	// Payload returns the content stored on disk, in one piece, under a sequence number.
 	Payload(seq uint64) ([]byte, error)
+	// BodyPart returns one part of the large file stored under a sequence number.
 	BodyPart(seq uint64, number uint32) ([]byte, error)
 	// CallRejectionReason explains why no async calls are accepted (the disk is nearly full), or returns ""
 	// if they are.
@@ -60,17 +62,18 @@ type Limits struct {
 // Service serves the /data API. Call OnApplied with each applied change, and run RunSweeper while the node is
 // the leader.
 type Service struct {
-	node     Node
-	limits   Limits
-	log      *slog.Logger
-	watchers watchSet
-	readers  readerTracker
-	pacer    expiryPacer
+	node      Node
+	limits    Limits
+	log       *slog.Logger
+	longPolls watchSet
+	// readers keeps the parts of replaced or deleted files from being freed while edges read them.
+	readers readerTracker
+	pacer   expiryPacer
 
 	lastRefusedWrite atomic.Pointer[refusedWrite] // the last write refused for lack of capacity
 
 	nextSweepUnixMs atomic.Int64  // when RunSweeper wakes next
-	sweepNow        notify.Signal // wakes RunSweeper before that
+	sweepNow        notify.Signal // wakes RunSweeper before nextSweepUnixMs
 }
 
 // New returns a Service.
@@ -87,8 +90,9 @@ type dataRequest struct {
 	service *Service
 	itemID  string
 	query   data.Query
-	w       httpapi.Recorder
-	file    *wire.StoredFile // set if the edge must stream the body with Service.ReadFile
+	// w records the HTTP response that the edge relays to the caller.
+	w    httpapi.Recorder
+	file *wire.StoredFile // set if the edge must stream the body with Service.ReadFile
 }
 
 // problemError is an error that is sent to the caller as a problem response.
@@ -162,7 +166,7 @@ func (r *dataRequest) checkTableSupported(readBarrier func() error) error {
 	return newProblemError(data.Unavailable(data.ReasonOutdatedQueue))
 }
 
-// allNodesSupport reports whether every queue node can read this version of the commands.
+// allNodesSupport reports whether every queue node understands this version of the /data API's Raft commands.
 func (s *Service) allNodesSupport(version uint8) bool {
 	return s.node.KindVersion(datafsm.Kind.Name) >= version
 }
@@ -190,6 +194,7 @@ func (r *dataRequest) setETag(etag uint64) {
 	}
 }
 
+// viewState calls read with the replicated state of the /data API, which does not change during the call.
 func (s *Service) viewState(read func(*datafsm.State)) {
 	s.node.View(func(m *fsm.Machine) { read(fsm.StateOf[*datafsm.State](m)) })
 }
@@ -215,7 +220,7 @@ func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
 // a snapshot was restored, so anything may have changed.
 func (s *Service) OnApplied(changes []fsm.Change) {
 	if changes == nil {
-		s.watchers.wakeAll()
+		s.longPolls.wakeAll()
 	}
 	for i := range changes {
 		if changes[i].Topic != fsm.TopicKind {
@@ -224,7 +229,7 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 		switch change := changes[i].KindChange.Event.(type) {
 		case datafsm.ItemKey: // the table and key of an item that has changed
 			s.pacer.recordChange()
-			s.watchers.wake(change)
+			s.longPolls.wake(change)
 		case datafsm.ExpiryScheduled: // an item's expiry time, in Unix milliseconds
 			s.pacer.recordChange()
 			if int64(change) < s.nextSweepUnixMs.Load() {

@@ -29,6 +29,7 @@ var ErrFileGone = errors.New("the parts of the file are gone")
 func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 	now := time.Now()
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
+		// EndUnixMs is when the upload is dropped unless another part arrives.
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdleTimeout).UnixMilli(),
 	}}}
 	s.viewState(func(state *datafsm.State) {
@@ -87,6 +88,7 @@ type readerTracker struct {
 	bySeq map[uint64]*fileReaders
 }
 
+// fileReaders counts the current and expected readers of one file.
 type fileReaders struct {
 	openStreams          int
 	expectedReaders      int       // readers that are about to start
@@ -110,12 +112,14 @@ func (r *readerTracker) updateFile(seq uint64, update func(*fileReaders)) {
 	}
 }
 
+// expectReader protects a file for readerGracePeriod, so that an edge can start or resume reading it.
 func (r *readerTracker) expectReader(seq uint64, now time.Time) {
 	r.updateFile(seq, func(file *fileReaders) {
 		file.expectedReaders, file.expectationExpiresAt = file.expectedReaders+1, now.Add(readerGracePeriod)
 	})
 }
 
+// beginRead records that an expected reader has opened its stream.
 func (r *readerTracker) beginRead(seq uint64) {
 	r.updateFile(seq, func(file *fileReaders) {
 		file.openStreams, file.expectedReaders = file.openStreams+1, max(file.expectedReaders-1, 0)

@@ -17,8 +17,10 @@ import (
 // writableNode is a localNode that accepts writes.
 type writableNode struct {
 	localNode
+	// commandVersion is the newest version of the /data commands that all simulated nodes support.
 	commandVersion uint8
-	sequenceFloor  uint64
+	// sequenceFloor is the number that new ETags must exceed, as after a restore.
+	sequenceFloor uint64
 }
 
 func (n *writableNode) KindVersion(string) uint8  { return n.commandVersion }

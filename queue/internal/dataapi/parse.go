@@ -24,7 +24,7 @@ const (
 	maxETags = 100
 	// maxFileMetadataBytes limits the combined size of a file's content type and name, which stay in memory.
 	maxFileMetadataBytes = 1 << 10
-	// digestBytes is how much of a SHA-256 is kept.
+	// digestBytes is the length to which digestOf truncates a SHA-256.
 	digestBytes = 16
 )
 
@@ -32,6 +32,7 @@ const (
 // "incr", or "" for other writes.
 func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error) {
 	w = &wire.DataWrite{Table: r.GetTable(), Namespace: r.GetNamespace()}
+	// The operations incrby, decrby and incrbyfloat need the query parameter "by".
 	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
 		return nil, jsonStringError(data.MissingBy)
 	}
@@ -118,7 +119,8 @@ func (r *dataRequest) bodyHash() []byte {
 	return sum[:]
 }
 
-// parseOperation sets the operation and the expiry time of w.
+// parseOperation sets the operation (Change) and the expiry time (EndUnixMs) of w, and a file's content type
+// and name.
 func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 	if r.GetMethod() == http.MethodDelete {
 		w.Change = &wire.DataWrite_Delete{Delete: true}
@@ -157,6 +159,7 @@ func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 	return nil
 }
 
+// parseCounterOp sets the operation of w to the increment or decrement that the request names.
 func (r *dataRequest) parseCounterOp(w *wire.DataWrite) error {
 	text, amount := r.query["by"], int64(1)
 	switch r.GetCount() {

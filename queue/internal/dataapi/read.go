@@ -26,7 +26,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	}
 	s := r.service
 	key := datafsm.ItemKey{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.itemID)}
-	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // a cache may hold another server's ETag
+	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // unparsable tags are ignored: they may be another server's
 	ifMatch, _ := parseETags(r.GetIfMatch())
 	deadline := time.Now().Add(
 		time.Duration(min(r.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))) * time.Millisecond)
@@ -98,6 +98,7 @@ func (r *dataRequest) writeContent(key datafsm.ItemKey, item *datafsm.Item) (err
 			return err
 		}
 	case !isFile:
+		// A small value is kept in memory with its metadata.
 		body = []byte(item.Inline)
 	}
 	header.Set("Content-Type", "application/octet-stream")

@@ -30,15 +30,15 @@ const (
 // RunSweeper removes expired items and frees retired files until ctx is canceled, which must happen when the
 // node loses the leadership. It sleeps while nothing is due to expire.
 func (s *Service) RunSweeper(ctx context.Context) {
-	defer s.watchers.wakeAll() // lets long polls notice the loss of leadership
+	defer s.longPolls.wakeAll() // lets long polls notice the loss of leadership
 	defer s.nextSweepUnixMs.Store(0)
 	var floorGoroutine sync.WaitGroup
 	defer floorGoroutine.Wait()
 	floorGoroutine.Go(func() { s.commitSequenceFloor(ctx) })
-	var hasData bool // if so, edges may resume here the reads that they began on the previous leader
-	s.viewState(func(state *datafsm.State) { hasData = state.UsedBytes() > 0 })
+	var mayHaveReaders bool // edges may resume file reads that they began on the previous leader
+	s.viewState(func(state *datafsm.State) { mayHaveReaders = state.UsedBytes() > 0 })
 	freeNotBefore := time.Now()
-	if hasData {
+	if mayHaveReaders {
 		freeNotBefore = freeNotBefore.Add(readerGracePeriod)
 	}
 	for {
@@ -72,7 +72,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 			retiredFiles = slices.Collect(state.DeletedFileSeqs)
 		})
 		now := time.Now()
-		// after viewState, so that a reader that saw the file before it was retired is counted
+		// Look up the readers after viewState, so that one that saw a file before it was retired is counted.
 		inUse := s.readers.filesInUse(now)
 		var commands []*wire.DataCommand
 		for _, seq := range retiredFiles {

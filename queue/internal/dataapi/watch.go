@@ -18,7 +18,7 @@ const maxLongPolls = 10_000
 func (s *Service) awaitChange(
 	ctx context.Context, key datafsm.ItemKey, item *datafsm.Item, deadline time.Time,
 ) (datafsm.Item, error) {
-	changed, unregister, ok := s.watchers.register(key)
+	changed, unregister, ok := s.longPolls.register(key)
 	if !ok {
 		detail := fmt.Sprintf("%d requests wait for changes already. Ask again.", maxLongPolls)
 		return datafsm.Item{}, newProblemError(data.Busy(detail, time.Second))
@@ -55,11 +55,14 @@ type watchSet struct {
 	totalWaiters int
 }
 
+// itemWatch is shared by the long polls that wait for the same item.
 type itemWatch struct {
 	changed     chan struct{} // closed on the next change
 	waiterCount int
 }
 
+// register adds a long poll for an item. changed is closed when the item changes, and the caller must call
+// unregister when it stops waiting. ok is false if maxLongPolls requests are waiting already.
 func (w *watchSet) register(key datafsm.ItemKey) (changed <-chan struct{}, unregister func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

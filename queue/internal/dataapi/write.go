@@ -19,9 +19,9 @@ const maxSuggestedRetryDelay = time.Minute
 
 // PreparedWrite is a validated write. Propose its Command, and pass the result to Response.
 type PreparedWrite struct {
-	Command        raftcmd.Command
-	request        *dataRequest
-	size, capacity uint64
+	Command                          raftcmd.Command
+	request                          *dataRequest
+	contentBytes, storeCapacityBytes uint64
 }
 
 // Prepare validates a write. It returns either the PreparedWrite or the response that refuses it. readBarrier
@@ -51,19 +51,21 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	var sequenceFloor uint64
 	if s.allNodesSupport(datafsm.Version2) {
 		sequenceFloor = s.uncommittedSequenceFloor()
-	} else if write.GetKeepEnd() { // ttlMode=create
-		if err := readBarrier(); err != nil { // a follower redirects instead
+	} else if write.GetKeepEnd() { // the write has ttlMode=create, which needs Version2
+		if err := readBarrier(); err != nil { // a follower must redirect, not refuse
 			return nil, err
 		}
 		return nil, newProblemError(data.Unavailable(
 			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
 	}
-	w := &PreparedWrite{request: r, size: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
+	w := &PreparedWrite{request: r, contentBytes: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
-			w.capacity = s.capacityBytes(state.UsedBytes())
-			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, w.size, w.capacity)
+			w.storeCapacityBytes = s.capacityBytes(state.UsedBytes())
+			// Only inline bodies and dry runs (Trial) are checked here. The state machine checks all other
+			// writes.
+			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, w.contentBytes, w.storeCapacityBytes)
 		})
 		return fits
 	}
@@ -72,11 +74,11 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 			return nil, err
 		}
 		if !fits() {
-			return nil, s.storeFullError(w.size, w.capacity)
+			return nil, s.storeFullError(w.contentBytes, w.storeCapacityBytes)
 		}
 	}
 	w.Command, err = toRaftCommand(&wire.DataCommand{
-		NowUnixMs: nowUnixMs, MaxBytes: w.capacity, SequenceFloor: sequenceFloor,
+		NowUnixMs: nowUnixMs, MaxBytes: w.storeCapacityBytes, SequenceFloor: sequenceFloor,
 		Command: &wire.DataCommand_Write{Write: write},
 	})
 	return w, err
@@ -88,6 +90,7 @@ func (r *dataRequest) serveDryRun(readBarrier func() error) error {
 	if err := readBarrier(); err != nil {
 		return err
 	}
+	// The read barrier has just passed, so prepareWrite gets a no-op in its place.
 	if _, err := r.prepareWrite(func() error { return nil }); err != nil {
 		return err
 	}
@@ -104,7 +107,7 @@ func (w *PreparedWrite) Response(result fsm.Result) *wire.DataResponse {
 	case result.Code == fsm.OK:
 		r.writeSuccess(result.Detail)
 	case result.Detail == datafsm.DetailQuotaExceeded:
-		err = r.service.storeFullError(w.size, w.capacity)
+		err = r.service.storeFullError(w.contentBytes, w.storeCapacityBytes)
 	default:
 		if result.Detail == datafsm.DetailTooManyKeys {
 			r.service.pacer.recordStoreFull(time.Now())
@@ -117,6 +120,7 @@ func (w *PreparedWrite) Response(result fsm.Result) *wire.DataResponse {
 
 // writeSuccess responds to a successful write. idOrValue is the item's ID, or the new value of a counter.
 func (r *dataRequest) writeSuccess(idOrValue string) {
+	// GetCount returns the name of a counter operation, such as "incr", or "" for other writes.
 	counterOp := r.GetCount()
 	if by := r.query["by"]; (counterOp == "incr" || counterOp == "decr") && by != "" && by != "1" {
 		// SlimFaas for .NET ignores by here, and its clients must keep working.

@@ -34,7 +34,7 @@ type assigner struct {
 	connectedEdges []*session
 	edgeCursor     int // rotates the starting point of pickEdge
 
-	attemptsToFinish    []*attempt // attempts whose Finish has yet to be proposed
+	attemptsToFinish    []*attempt // attempts whose Finish command has yet to be proposed
 	sessionsToExpire    []*session
 	orphanGrants        []*pendingGrant // grants that dead-letter the calls of long-deleted functions
 	callsToExpire       []callExpiry    // calls that have exceeded their maximum age
@@ -42,16 +42,19 @@ type assigner struct {
 	queueTimers         priority.Heap[queueTimer]
 	callExpiries        priority.Heap[callExpiry] // calls that have a maximum age
 	expiryTrackedCalls  map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
-	nextCallExpiryAt    time.Time                 // the top of callExpiries, on the monotonic clock
-	firstBusyResponseAt map[raftcmd.ID]time.Time  // when each call first got a busy response without Retry-After
+	nextCallExpiryAt    time.Time                 // when the earliest of callExpiries is due, on the monotonic clock
+	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
 	pauses              pauseTracker
 	uploads             uploadTracker
+	// syncSlots divides the concurrency limits for sync calls among the edges.
 	syncSlots           syncSlots
 	nextSessionExpiryAt time.Time // no session expires earlier; zero means check now
 
-	demandReportUrgent         bool   // a call count reached or left zero since the scalers were last told the counts
-	overrideOrLockChangedIndex uint64 // log index of the last unannounced override change or lock release, or 0
-	jobsChangedIndex           uint64 // log index of the last unannounced job change, or 0
+	demandReportUrgent bool // a call count reached or left zero since the scalers were last told the counts
+	// The next two fields hold changes of which the scalers have not been notified yet. An override is a
+	// replica count that an operator has set.
+	overrideOrLockChangedIndex uint64 // log index of the last override change or lock release, or 0
+	jobsChangedIndex           uint64 // log index of the last job change, or 0
 	attemptsWithoutSpec        int    // number of attempts whose function settings are not known yet
 	limits                     Limits
 	lookupFunction             func(name string) (Function, bool)
@@ -130,6 +133,7 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 			a.onOverrideChanged(*c.Override, now)
 			a.overrideOrLockChangedIndex = index
 		case fsm.TopicLock:
+			// Scalers that wait for a lock need to know only when it is released.
 			if c.Lock.Session == 0 {
 				a.overrideOrLockChangedIndex = index
 			}
@@ -163,9 +167,9 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		if c.PreviousState == fsm.Dead { // a requeued dead letter reuses its seq, so clear stale marks
+		if c.PreviousState == fsm.Dead { // a requeued dead letter reuses its seq, which may be in cancelledSeqs
 			q.purgeCancelled()
-			q.redrivenAt = now
+			q.deadLettersRequeuedAt = now
 		}
 		if pending := a.pendingGrants[c.Call.ID]; pending != nil && pending.isDirectGrant && currentAttempt == nil {
 			pending.seq = c.Call.Seq // the Grant command follows this Accept in the same entry, or is rolled back
@@ -207,7 +211,7 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	if att.spec == nil {
 		a.attemptsWithoutSpec++
 	}
-	att.responseCountAtStart = q.responseCount(att.Replica)
+	att.responseCountAtStart = q.nonBusyResponseCount(att.Replica)
 	a.attempts[c.ID] = att
 	a.setDeadline(att, now)
 	if pending != nil && pending.isOrphan {
@@ -294,6 +298,7 @@ func isResultOf(f *raftcmd.Finish, updatedCall fsm.Call) bool {
 	return updatedCall.State == stateAfterOutcome[f.Outcome] && updatedCall.LastStatus == f.Status
 }
 
+// stateAfterOutcome maps the outcome in a Finish command to the state in which it leaves the call.
 var stateAfterOutcome = map[raftcmd.Outcome]fsm.State{
 	raftcmd.OutcomeSucceeded:        fsm.Succeeded,
 	raftcmd.OutcomeRetry:            fsm.Delayed,
@@ -310,6 +315,7 @@ func (a *assigner) releaseSlot(att *attempt) {
 	}
 }
 
+// releaseEdgeLoad stops counting an attempt against its edge's capacity.
 func (a *assigner) releaseEdgeLoad(att *attempt) {
 	if att.countsAsLoad {
 		att.countsAsLoad = false
@@ -374,6 +380,8 @@ func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 	return policy
 }
 
+// setDeadline starts an attempt's timeout at now. An attempt that an edge is running gets timeoutGrace on
+// top.
 func (a *assigner) setDeadline(att *attempt, now time.Time) {
 	spec := att.spec
 	if spec == nil {

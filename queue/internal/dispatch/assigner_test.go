@@ -213,8 +213,8 @@ func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	edge := fx.connectEdge("edge-0", 10)
 	id := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.entryIndex++ // the old leader ended the session, and died before it ended the call
-	fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+	fx.lastLogIndex++ // the old leader ended the session, and died before it ended the call
+	fx.machine.Apply(fx.lastLogIndex, raftcmd.Batch{
 		NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: edge.ID, Expired: true}},
 	})
 	fx.changeLeader()
@@ -281,11 +281,11 @@ func TestResultFromUnappliedLogEntryIsNotReportedStale(t *testing.T) {
 	fx := newFixture(t)
 	edge := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
-	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.entryIndex + 1},
+	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex + 1},
 		fx.now); !isFromFuture {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.entryIndex},
+	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex},
 		fx.now); isFromFuture ||
 		len(edge.stream.outbox) != 2 {
 		t.Errorf("an old result was not acknowledged: %v", edge.stream.outbox)

@@ -26,7 +26,7 @@ type attempt struct {
 	isDirectGrant        bool // the grant is sent in the response to the call's submission, not on the stream
 	grantSendStarted     bool // the stream's writer has begun to send the grant
 	grantSent            bool // the edge has received the grant, or may have
-	responseCountAtStart int  // functionQueue.responseCount of the replica when the attempt began
+	responseCountAtStart int  // non-busy responses that the replica had given when the attempt began
 	timesMissingFromEdge int  // how many of the edge's consecutive lists of its grants lacked this one
 	holdsSlot            bool // the attempt holds one of the function's concurrency slots
 	countsAsLoad         bool // the attempt is counted in session.load
@@ -52,7 +52,7 @@ type pendingGrant struct {
 type session struct {
 	fsm.Session
 	lastSeenAt time.Time
-	isExpiring bool // the session has timed out, and its EndSession is being proposed
+	isExpiring bool // the session has timed out, and its EndSession command is being proposed
 
 	// The remaining fields are used only for edges.
 	capacity            uint32 // maximum load, as announced by the edge
@@ -90,6 +90,7 @@ func (s *session) removeAttempt(att *attempt) {
 	}
 }
 
+// send queues an item on the edge's stream. It drops the item if s is nil or the edge is not connected.
 func (s *session) send(item outboundItem) {
 	if s != nil && s.stream != nil {
 		s.stream.enqueue(item)

@@ -144,15 +144,15 @@ func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 	results = results[len(b.expiredCalls)+len(b.uploadDrops):]
 	for i, pending := range b.grants {
 		if results[i].Code != fsm.OK {
+			// Stale means that the edge's session has ended. The call is still waiting, so it is requeued.
 			a.rollBackGrant(pending, results[i].Code == fsm.Stale)
 		}
 	}
 }
 
 // onFinishResult handles the result of a Finish command, which matters only if the command was rejected. That
-// happens in two cases. The call may have changed state in another way, and then that change has already
-// ended the attempt. Or the command tried to return a call to its queue that already awaits a callback, and
-// then the attempt is resumed.
+// happens in two cases. If the call changed state in another way, that change has already ended the attempt.
+// If the command tried to requeue a call that already awaits a callback, the attempt is resumed.
 func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time) {
 	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finishCommand == nil {
 		return

@@ -63,6 +63,8 @@ func backoffAfter(waited, minDelay, maxDelay time.Duration) time.Duration {
 // addJitter shortens a delay by up to a quarter, so that calls that were postponed together are not retried
 // together.
 func addJitter(delay time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
+	// Multiplicative hashing mixes the inputs. The top 10 bits then select 0 to 1023 parts in 4096 of the
+	// delay.
 	pseudoRandom := (binary.BigEndian.Uint64(id[8:]) ^ uint64(nowMs)) * 0x9E3779B97F4A7C15
 	return delay - time.Duration(pseudoRandom>>54)*delay/4096
 }
@@ -81,7 +83,7 @@ type replicaThrottle struct {
 }
 
 // updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its concurrency
-// slot. responseCountAtStart is what responseCount returned when the attempt began.
+// slot. responseCountAtStart is what nonBusyResponseCount returned when the attempt began.
 func (q *functionQueue) updateThrottle(
 	replica string, responseCountAtStart int, result attemptResult, isBusy bool, now time.Time,
 ) {
@@ -98,13 +100,13 @@ func (q *functionQueue) updateThrottle(
 		}
 		throttle.consecutiveNonBusy = 0
 		throttle.limit++
-		if throttle.limit >= q.replicaLimit() {
+		if throttle.limit >= q.configuredReplicaLimit() {
 			delete(q.throttles, replica)
 		}
 		return
 	}
 	if throttle == nil {
-		throttle = &replicaThrottle{limit: q.replicaLimit()}
+		throttle = &replicaThrottle{limit: q.configuredReplicaLimit()}
 		q.throttles[replica] = throttle
 	}
 	// Estimate how many other calls the replica was handling. Calls that have finished since the attempt
@@ -127,17 +129,17 @@ func (q *functionQueue) updateThrottle(
 	throttle.blockedUntil = now.Add(backoff)
 }
 
-// responseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
+// nonBusyResponseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
 // throttled.
-func (q *functionQueue) responseCount(replica string) int {
+func (q *functionQueue) nonBusyResponseCount(replica string) int {
 	if throttle := q.throttles[replica]; throttle != nil {
 		return throttle.totalNonBusy
 	}
 	return 0
 }
 
-// replicaLimit returns the concurrency limit of a replica that is not throttled.
-func (q *functionQueue) replicaLimit() int {
+// configuredReplicaLimit returns the concurrency limit of a replica that is not throttled.
+func (q *functionQueue) configuredReplicaLimit() int {
 	if q.Spec == nil {
 		return 1
 	}
@@ -155,10 +157,10 @@ func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Ti
 	for _, name := range q.ReadyReplicas {
 		throttle := q.throttles[name]
 		if throttle == nil {
-			effectiveLimit += q.replicaLimit()
+			effectiveLimit += q.configuredReplicaLimit()
 			continue
 		}
-		effectiveLimit += min(throttle.limit, q.replicaLimit())
+		effectiveLimit += min(throttle.limit, q.configuredReplicaLimit())
 		if lastBusy == nil || throttle.lastBusyAt.After(lastBusy.lastBusyAt) {
 			lastBusy = throttle
 		}

@@ -14,7 +14,9 @@ import (
 // stored time is left unchanged, in case this leader's clock is the wrong one.
 func dueTimeMs(c fsm.Call, now time.Time) int64 {
 	lastEventMs := max(c.EnqueuedUnixMs, c.StartedUnixMs)
-	if c.NextAttemptUnixMs < lastEventMs { // the time was computed after the clock had been corrected
+	// A due time normally follows the call's last event. If it precedes it, the clock was set back between
+	// the two, so the due time comes from the corrected clock and needs no adjustment.
+	if c.NextAttemptUnixMs < lastEventMs {
 		return c.NextAttemptUnixMs
 	}
 	return c.NextAttemptUnixMs - max(0, lastEventMs-now.UnixMilli())

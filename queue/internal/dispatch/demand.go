@@ -74,6 +74,7 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
 		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaitingCallback,
+		// Waiting counts the delayed calls, and Awaiting those that await a callback.
 		Waiting: q.counts.delayed,
 	}
 	if dueAtMs, ok := q.nextDueTime(); ok {
@@ -91,6 +92,7 @@ func splitReport(demands []*wire.FunctionDemand, isFullReport bool) []*wire.Dema
 	for len(demands) > 0 || isFullReport && len(reports) == 0 {
 		size, count := 0, 0
 		for count < len(demands) {
+			// The 4 bytes allow for the element's protobuf tag and length prefix.
 			size += proto.Size(demands[count]) + 4
 			if count > 0 && size > maxReportBytes {
 				break

@@ -41,10 +41,10 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64,
 	return pending
 }
 
-// directGrant returns the grant (the permission to make the attempt) to send in the response to a submitted
+// issueDirectGrant returns the grant (the permission to make the attempt) to send in the response to a submitted
 // call, or nil if the attempt with this fencing token is no longer valid. If that response is lost, the
 // edge's heartbeats reveal the missing grant, as for any other grant.
-func (a *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
+func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	att := a.attempts[id]
 	if att == nil || att.Fence != fence || !att.isDirectGrant || att.finishCommand != nil || att.State != fsm.Running {
 		return nil
@@ -57,7 +57,8 @@ func (a *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire
 	a.markSent(att, now)
 	return &wire.Grant{
 		Id: id[:], Function: att.functionQueue.tableName(), Workload: att.functionQueue.Workload, Fence: fence,
-		Replica:    att.Replica,
+		Replica: att.Replica,
+		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
 		DeadlineMs: uint64(attemptTimeout(a.retryPolicyFor(att).spec).Milliseconds()),
 		TryNumber:  att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts), KeepResult: att.RetainResponse,
 	}

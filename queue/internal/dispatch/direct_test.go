@@ -15,8 +15,8 @@ import (
 func (fx *fixture) acceptWithDirectGrant(
 	name string, s *session,
 ) (id raftcmd.ID, reserved *pendingGrant, grantResult *fsm.Result) {
-	fx.lastID++
-	binary.BigEndian.PutUint64(id[8:], fx.lastID)
+	fx.lastCallID++
+	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
 	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	reserved = fx.assigner.reserveSlot(id, name, s.ID, fx.now)
 	if reserved != nil {
@@ -35,7 +35,7 @@ func (fx *fixture) completeReservation(reservation *pendingGrant, grantResult *f
 		fx.assigner.rollBackGrant(reservation, reservation.seq != 0)
 		return nil
 	}
-	return fx.assigner.directGrant(reservation.id, grantResult.IssuedID, fx.now)
+	return fx.assigner.issueDirectGrant(reservation.id, grantResult.IssuedID, fx.now)
 }
 
 // proposalFault selects how the proposal of an Accept and its Grant goes wrong.
@@ -51,8 +51,8 @@ const (
 // acceptWithDirectGrantAndFault is like acceptWithDirectGrant, but injects a fault and completes the reservation.
 // It returns the attempt that is sent to the edge, or nil.
 func (fx *fixture) acceptWithDirectGrantAndFault(name string, s *session, fault proposalFault) *attempt {
-	fx.lastID++
-	id := raftcmd.ID{15: byte(fx.lastID), 14: byte(fx.lastID >> 8)}
+	fx.lastCallID++
+	id := raftcmd.ID{15: byte(fx.lastCallID), 14: byte(fx.lastCallID >> 8)}
 	reservation := fx.assigner.reserveSlot(id, name, s.ID, fx.now)
 	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	if reservation == nil {
@@ -88,7 +88,7 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 		t.Fatal("no slot was reserved")
 	}
 	g := fx.completeReservation(reservation, grantResult)
-	if g.GetFence() != fx.entryIndex || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 ||
+	if g.GetFence() != fx.lastLogIndex || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 ||
 		g.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", g)
 	}

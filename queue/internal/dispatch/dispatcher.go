@@ -37,8 +37,8 @@ const (
 	// minHintInterval coalesces change hints, the bus messages that tell scalers to reread replica overrides,
 	// locks or job runs. It is short because a caller may be waiting for a job run to start.
 	minHintInterval = 5 * time.Millisecond
-	// maxDropsPerCommand limits how much one CollectGarbage or Purge command deletes.
-	maxDropsPerCommand = 10_000
+	// maxDeletionsPerCommand limits how much one CollectGarbage or Purge command deletes.
+	maxDeletionsPerCommand = 10_000
 )
 
 // RaftNode is the part of the Raft node that the dispatcher uses.
@@ -238,6 +238,8 @@ func (d *Dispatcher) withAssigner(a *assigner, f func(now time.Time)) bool {
 	return true
 }
 
+// wakeReporters wakes the demand reporter and the hint publisher if they have something to send. The caller
+// holds mu.
 func (d *Dispatcher) wakeReporters() {
 	if d.assigner.demandReportUrgent {
 		d.wakeDemandReporter.Send()
@@ -313,7 +315,7 @@ func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 			overrideOrLockIndex, a.overrideOrLockChangedIndex = a.overrideOrLockChangedIndex, 0
 			jobsIndex, a.jobsChangedIndex = a.jobsChangedIndex, 0
 		})
-		if overrideOrLockIndex > 0 { // the wire package calls overrides and locks "facts"
+		if overrideOrLockIndex > 0 { // FactsChanged announces a change to overrides or locks
 			d.publish(wire.SubjectCoordinationChanged, &wire.FactsChanged{Index: overrideOrLockIndex})
 		}
 		if jobsIndex > 0 {
@@ -421,6 +423,7 @@ func (d *Dispatcher) LongestWaits(m *fsm.Machine, now time.Time) map[string]time
 
 // addLongestWaits sets OldestMs, the longest wait of a due call, in each element of demands.
 func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
+	// Only queued and delayed (Waiting) calls can be due.
 	if !slices.ContainsFunc(demands, func(f *wire.FunctionDemand) bool { return f.GetQueued()+f.GetWaiting() > 0 }) {
 		return
 	}

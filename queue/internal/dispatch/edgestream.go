@@ -24,7 +24,7 @@ type edgeStream struct {
 	outbox     []outboundItem
 	closed     bool
 	wakeWriter notify.Signal // signalled when an item is queued or the stream is closed
-	done       chan struct{} // closed when closed is set
+	done       chan struct{} // closed together with the stream, for use in a select
 }
 
 func newEdgeStream() *edgeStream {

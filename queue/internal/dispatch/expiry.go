@@ -12,7 +12,8 @@ type callExpiry struct {
 	atMs int64
 	id   raftcmd.ID
 
-	// These fields are needed to extend the expiry by the time for which the function was paused.
+	// The remaining fields are needed to extend the expiry by the time for which the function was paused.
+	// storedExpiryMs is the call's original expiry, and atMs includes the extension so far.
 	function                     string
 	enqueuedAtMs, storedExpiryMs int64
 }

@@ -13,13 +13,13 @@ import (
 // fixture connects an assigner, the leader's scheduling logic, to a real state machine, without a Raft log,
 // clock or network. The test drives every step.
 type fixture struct {
-	t          testing.TB
-	machine    *fsm.Machine
-	assigner   *assigner
-	now        time.Time
-	entryIndex uint64
-	lastID     uint64
-	functions  map[string]Function
+	t            testing.TB
+	machine      *fsm.Machine
+	assigner     *assigner
+	now          time.Time
+	lastLogIndex uint64
+	lastCallID   uint64
+	functions    map[string]Function
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -47,27 +47,27 @@ func (fx *fixture) setFunction(name string, limit, limitPerReplica int, replicas
 
 // commit applies commands as one log entry, and passes the changes to the assigner.
 func (fx *fixture) commit(commands ...raftcmd.Command) []fsm.Result {
-	fx.entryIndex++
-	results, changes, _ := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+	fx.lastLogIndex++
+	results, changes, _ := fx.machine.Apply(fx.lastLogIndex, raftcmd.Batch{
 		NowUnixMs: fx.now.UnixMilli(), Commands: commands,
 	})
-	fx.assigner.applyChanges(fx.entryIndex, changes, fx.now)
+	fx.assigner.applyChanges(fx.lastLogIndex, changes, fx.now)
 	return results
 }
 
 // acceptCall submits a call to the named function and returns its ID.
 func (fx *fixture) acceptCall(name string) raftcmd.ID {
-	fx.lastID++
+	fx.lastCallID++
 	var id raftcmd.ID
-	binary.BigEndian.PutUint64(id[8:], fx.lastID)
+	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
 	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")})
 	return id
 }
 
 func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOptions) raftcmd.ID {
-	fx.lastID++
+	fx.lastCallID++
 	var id raftcmd.ID
-	binary.BigEndian.PutUint64(id[8:], fx.lastID)
+	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
 	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: options})
 	return id
 }
@@ -104,7 +104,7 @@ func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
 	outbox := s.stream.outbox
 	s.stream.outbox = nil
 	for _, item := range outbox {
-		if item.grant != nil && fx.assigner.beginSend(item.grant, fx.now) {
+		if item.grant != nil && fx.assigner.tryBeginSend(item.grant, fx.now) {
 			fx.assigner.markSent(item.grant, fx.now)
 			grants = append(grants, item.grant)
 		}

@@ -15,7 +15,8 @@ type Function struct {
 	Name          string                  // the name under which its calls are stored
 	Spec          *function.Specification // nil if the function is not in the function table
 	ReadyReplicas []string                // names of the replicas that may be called
-	// WorkerSessions maps each replica that is a worker to the session of the edge that holds its connection.
+	// WorkerSessions maps each replica that is a worker (one that connects to an edge to receive calls) to
+	// the session ID of that edge.
 	WorkerSessions map[string]uint64
 	// TableName is the name that edges and scalers use. If it is empty, they use Name.
 	TableName string
@@ -28,6 +29,7 @@ func (f *Function) tableName() string { return cmp.Or(f.TableName, f.Name) }
 // queuedCall is a call in a function's queue. It takes only 24 bytes, because a million of them must fit in
 // memory.
 type queuedCall struct {
+	// seq is the call's sequence number, which gives the order in which calls were accepted.
 	seq uint64
 	id  raftcmd.ID
 }
@@ -56,11 +58,11 @@ type functionQueue struct {
 	skipReplicaUntil map[string]time.Time
 	throttles        map[string]*replicaThrottle // by replica name
 
-	isRunnable    bool      // the queue is in assigner.runnableQueues, because it may have a call to start
-	countsChanged bool      // counts have changed since they were last reported to the scalers
-	timerAt       time.Time // time of the pending queueTimer, or zero
-	missingSince  time.Time // when the function left the function table; zero while it is present
-	redrivenAt    time.Time // when dead letters were last requeued under this leader, or zero
+	isRunnable            bool      // the queue is in assigner.runnableQueues, because it may have a call to start
+	countsChanged         bool      // counts have changed since they were last reported to the scalers
+	timerAt               time.Time // time of the pending queueTimer, or zero
+	missingSince          time.Time // when the function left the function table; zero while it is present
+	deadLettersRequeuedAt time.Time // when dead letters were last requeued under this leader, or zero
 }
 
 // callCounts holds the number of unfinished calls in each state.
@@ -160,7 +162,7 @@ func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
 	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
 		return "", false
 	}
-	fewestSlots := q.replicaLimit()
+	fewestSlots := q.configuredReplicaLimit()
 	for _, name := range q.ReadyReplicas {
 		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
 			continue

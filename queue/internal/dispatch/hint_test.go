@@ -23,7 +23,7 @@ func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 			t.Error("scalers are notified of an acquired lock")
 		}
 		fx.commit(releaseCommand(session))
-		if fx.assigner.overrideOrLockChangedIndex != fx.entryIndex {
+		if fx.assigner.overrideOrLockChangedIndex != fx.lastLogIndex {
 			t.Errorf("scalers are not notified of a lock that is %s", scenario)
 		}
 	}

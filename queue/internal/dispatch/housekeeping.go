@@ -25,7 +25,7 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 		for d.collectGarbage(ctx) {
 		}
 		d.trimDeadLetters(ctx)
-		for d.cleanUpKinds(ctx) {
+		for d.cleanUpPluggableMachines(ctx) {
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 		FinishedBeforeUnixMs: now.Add(-limits.FinishedCallRetention).UnixMilli(),
 		DeadBeforeUnixMs:     now.Add(-limits.DeadLetterRetention).UnixMilli(),
 		MaxFinishedCalls:     limits.MaxFinishedCalls,
-		Limit:                maxDropsPerCommand,
+		Limit:                maxDeletionsPerCommand,
 	}
 	hasGarbage := false
 	d.config.Raft.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(cmd) })
@@ -81,9 +81,9 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 	return results[0].HasMore
 }
 
-// cleanUpKinds proposes the cleanup commands of all kinds, the pluggable state machines (see fsm.Kind).
+// cleanUpPluggableMachines proposes the cleanup commands of all kinds, the pluggable state machines (see fsm.Kind).
 // hasMore is true if it should be called again.
-func (d *Dispatcher) cleanUpKinds(ctx context.Context) (hasMore bool) {
+func (d *Dispatcher) cleanUpPluggableMachines(ctx context.Context) (hasMore bool) {
 	var commands []raftcmd.Command
 	d.config.Raft.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
 	if len(commands) == 0 {
@@ -120,6 +120,8 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 // purgeExcessDeadLetters proposes one Purge for the function with the most dead letters, and returns how many
 // were deleted. count is 0 if no limit is exceeded or the proposal failed.
 func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
+	// The maximum finish order selects all of the function's dead letters, however recent. Limit restricts
+	// the purge to the oldest.
 	cmd := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
 	var excess uint64
 	d.config.Raft.View(func(m *fsm.Machine) {
@@ -128,7 +130,7 @@ func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function strin
 	if excess == 0 {
 		return "", 0
 	}
-	cmd.Limit = uint32(min(excess, maxDropsPerCommand))
+	cmd.Limit = uint32(min(excess, maxDeletionsPerCommand))
 	results, _, err := d.config.Raft.Propose(ctx, []raftcmd.Command{cmd})
 	if err != nil {
 		d.log.Debug("purging dead letters failed, will retry", "fn", cmd.Function, "err", err)

@@ -23,6 +23,8 @@ func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.D
 	return waits
 }
 
+// longestWait returns the longest time that one of the first waitSampleSize due calls has waited for an
+// attempt.
 func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time.Duration) {
 	if _, ok := q.peekDue(); !ok {
 		return 0
@@ -34,8 +36,8 @@ func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time
 			continue
 		}
 		dueSince := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
-		if q.redrivenAt.After(dueSince) {
-			dueSince = q.redrivenAt // a requeued dead letter may be days old, but is due only since it was requeued
+		if q.deadLettersRequeuedAt.After(dueSince) {
+			dueSince = q.deadLettersRequeuedAt // a requeued dead letter may be days old, but is due only since it was requeued
 		}
 		longest = max(longest, now.Sub(dueSince))
 	}

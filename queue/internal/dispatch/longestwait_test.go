@@ -12,10 +12,10 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("asleep", 10, 10)
-	checkWaits := func(scenario string, checkWaits map[string]time.Duration) {
+	checkWaits := func(scenario string, want map[string]time.Duration) {
 		t.Helper()
-		if got := fx.assigner.longestWaits(fx.machine, fx.now); !maps.Equal(got, checkWaits) {
-			t.Errorf("%s: %v, want %v", scenario, got, checkWaits)
+		if got := fx.assigner.longestWaits(fx.machine, fx.now); !maps.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", scenario, got, want)
 		}
 	}
 	checkWaits("no calls", map[string]time.Duration{})

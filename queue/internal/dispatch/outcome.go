@@ -23,8 +23,9 @@ const (
 	maxRetryAfter = 10 * time.Minute
 	minRetryAfter = time.Second
 
-	statusAccepted      = 202
-	statusNotModified   = 304
+	statusAccepted    = 202
+	statusNotModified = 304
+	// A callback reports only success or failure, which are treated as responses with these statuses.
 	statusCallbackOK    = 200
 	statusCallbackError = 500
 )
@@ -90,6 +91,7 @@ func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Fin
 	}
 }
 
+// finishForResponse returns the Finish command for an attempt in which the function responded.
 func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcmd.Finish {
 	config, status := p.asyncConfig(), int(result.status)
 	switch {
@@ -106,7 +108,7 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:
-		// older edges send no reason
+		// Older edges send no reason, so fall back to a generic one.
 		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:
@@ -153,6 +155,7 @@ func (p retryPolicy) retryOrFail(nowMs int64, status uint32, reason string) raft
 		}
 		return p.failIfExpired(finish)
 	}
+	// TimeoutRetries holds the delay before each retry, in seconds.
 	delays := p.spec.Configuration.DefaultAsync.TimeoutRetries
 	if int(p.attemptCount) > len(delays) {
 		finish.Outcome, finish.NextAttemptUnixMs = raftcmd.OutcomeDead, 0

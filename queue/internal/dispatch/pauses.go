@@ -37,6 +37,7 @@ func (p *pauseTracker) applyOverride(override fsm.Override) bool {
 	return true
 }
 
+// pausesOf returns the pauses of the function with this stored name, sorted by start time.
 func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 	if p.byFunction == nil {
 		p.byFunction = map[string][]hold.Pause{}

@@ -77,7 +77,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 					}
 				}
 			case 7:
-				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + random.IntN(int(fx.lastID)+1))}})
+				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + random.IntN(int(fx.lastCallID)+1))}})
 			case 8:
 				if len(sentAttempts) > 0 {
 					grant := sentAttempts[random.IntN(len(sentAttempts))]

@@ -49,7 +49,8 @@ func (d *Dispatcher) CompleteReservation(r *Reservation, grantResult *fsm.Result
 			r.assigner.rollBackGrant(r.pendingGrant, r.seq != 0)
 			return
 		}
-		grant = r.assigner.directGrant(r.id, grantResult.IssuedID, now)
+		// For a Grant command, IssuedID is the attempt's fencing token.
+		grant = r.assigner.issueDirectGrant(r.id, grantResult.IssuedID, now)
 		if grant != nil {
 			d.directGrantCount++
 		}

@@ -11,13 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// readOnlyLog is a Log backed by an in-memory state machine. It ignores proposals.
-type readOnlyLog struct{ *fsm.Machine }
+// readOnlyRaftNode is a RaftNode backed by an in-memory state machine. It ignores proposals.
+type readOnlyRaftNode struct{ *fsm.Machine }
 
-func (l readOnlyLog) View(read func(*fsm.Machine)) { read(l.Machine) }
-func (readOnlyLog) Payload(uint64) ([]byte, error) { return nil, nil }
-func (readOnlyLog) Term() uint64                   { return 1 }
-func (readOnlyLog) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
+func (l readOnlyRaftNode) View(read func(*fsm.Machine)) { read(l.Machine) }
+func (readOnlyRaftNode) Payload(uint64) ([]byte, error) { return nil, nil }
+func (readOnlyRaftNode) Term() uint64                   { return 1 }
+func (readOnlyRaftNode) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	return nil, 0, nil
 }
 
@@ -25,7 +25,7 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	first, second, third := fx.acceptCall("f"), fx.acceptCall("f"), fx.acceptCall("f")
-	d := New(Config{Raft: readOnlyLog{fx.machine}, CheckResponseQuota: func(
+	d := New(Config{Raft: readOnlyRaftNode{fx.machine}, CheckResponseQuota: func(
 		_ *fsm.Machine, c fsm.Call, bytes uint64,
 	) string {
 		if c.Function == "f" && bytes > 15 {

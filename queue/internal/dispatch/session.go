@@ -19,6 +19,8 @@ const (
 	// maxErrorBytes is the maximum length of the error message that is stored with a call.
 	maxErrorBytes = 500
 
+	// codeOK and codeStale acknowledge an edge's result as applied, or as ignored because the attempt had
+	// already ended.
 	codeOK    = wire.Code_CODE_OK
 	codeStale = wire.Code_CODE_STALE
 )
@@ -82,6 +84,7 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 	}
 	s.lastSeenAt = now
 	s.stream = newEdgeStream()
+	// MaxHeld is the number of grants that the edge accepts at a time, and Held lists those that it has.
 	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
 	a.connectedEdges = append(a.connectedEdges, s)
 	s.stream.enqueue(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
@@ -240,9 +243,9 @@ func (a *assigner) finishForCallback(
 	return f, true
 }
 
-// beginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the
+// tryBeginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the
 // replica is no longer ready, the grant is released instead.
-func (a *assigner) beginSend(att *attempt, now time.Time) bool {
+func (a *assigner) tryBeginSend(att *attempt, now time.Time) bool {
 	if a.attempts[att.ID] != att || att.finishCommand != nil || att.State != fsm.Running {
 		return false
 	}
@@ -269,6 +272,7 @@ func parseCallID(b []byte) (id raftcmd.ID, ok bool) {
 	return id, ok
 }
 
+// truncateError shortens text to at most maxErrorBytes without splitting a UTF-8 character.
 func truncateError(text string) string {
 	if len(text) <= maxErrorBytes {
 		return text

@@ -204,7 +204,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	shouldSend, timeout := false, time.Duration(0)
 	var function, workload string
 	isLeader := d.withAssigner(a, func(now time.Time) {
-		shouldSend, timeout = a.beginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
+		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
 		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 	})
 	if !isLeader {

@@ -16,8 +16,8 @@ const (
 	maxTotalPools = 1 << 17
 )
 
-// poolKey identifies a pool of a function. The pool belongs to one incarnation of a replica, or to the whole
-// function if both fields are empty.
+// poolKey identifies a pool of a function. replica is a replica's name, and instance tells apart successive
+// processes with that name. If both are empty, the pool belongs to the whole function.
 type poolKey struct{ replica, instance string }
 
 // syncSlots tracks how many concurrent sync calls each edge may make to functions that have a concurrency
@@ -26,9 +26,9 @@ type poolKey struct{ replica, instance string }
 type syncSlots struct {
 	poolsByFunction    map[string]map[poolKey]*slots.Pool
 	poolCount          int
-	version            uint64              // of the latest slot assignment (wire.SlotOrder) sent to the edges
+	version            uint64              // version of the latest slot assignment sent to the edges
 	unreportedSessions map[uint64]struct{} // sessions of edges that have not reported their slots yet
-	nextRotationAt     time.Time           // when oversubscribed pools rotate their slots; zero if there are none
+	nextRotationAt     time.Time           // when slots next pass to waiting edges; zero if no pool is short of slots
 }
 
 func newSyncSlots(sessions map[uint64]*session) syncSlots {
@@ -76,10 +76,11 @@ func functionsOf(report *wire.SlotReport) []string {
 	return names
 }
 
-// applyReport passes an edge's report to the pools, creating them as needed.
+// applyReport passes the report of the edge with this session ID to the pools, creating them as needed.
+// isInitial is true for the first report on a stream, which replaces the edge's earlier share.
 func (s *syncSlots) applyReport(session uint64, report *wire.SlotReport, isInitial bool) {
 	remainingPools := maxPoolsPerReport
-	appliedVersion := report.GetApplied() // of the last slot assignment that the edge has applied
+	appliedVersion := report.GetApplied() // the version of the last slot assignment that the edge has applied
 	for _, f := range report.GetFunctions() {
 		pools := s.poolsByFunction[f.GetFunction()]
 		reportedPools := make(map[poolKey]struct{}, len(f.GetPools()))
@@ -113,6 +114,7 @@ func (s *syncSlots) applyReport(session uint64, report *wire.SlotReport, isIniti
 			}
 		}
 		for key, pool := range pools {
+			// In a pool that the report omits, the edge holds and wants no slots.
 			if _, ok := reportedPools[key]; !ok {
 				pool.RecordReport(session, 0, 0, appliedVersion)
 			}
@@ -198,7 +200,8 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 	}
 }
 
-// rotateSlots rotates the slots of pools with fewer slots than interested edges.
+// rotateSlots passes slots on to the next edges in turn, in pools that have fewer slots than edges that want
+// one. It does nothing before nextRotationAt.
 func (a *assigner) rotateSlots(now time.Time) {
 	if a.syncSlots.nextRotationAt.IsZero() || a.syncSlots.nextRotationAt.After(now) {
 		return

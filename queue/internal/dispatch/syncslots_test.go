@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// setSyncLimits sets the concurrency limits for sync calls of a function and of each of its replicas.
 func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	s := specWithRetries(nil)
 	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = functionLimit, replicaLimit
@@ -47,6 +48,7 @@ func (fx *fixture) takeSlotGrants(s *session) (text string, version uint64) {
 	return text, version
 }
 
+// wantSlotGrants checks the text that takeSlotGrants returns, and returns the version.
 func (fx *fixture) wantSlotGrants(s *session, want string) (version uint64) {
 	fx.t.Helper()
 	got, version := fx.takeSlotGrants(s)

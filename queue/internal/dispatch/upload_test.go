@@ -8,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
+// putPart commits one part of the upload with this ID, which belongs to the edge session owner.
 func (fx *fixture) putPart(id byte, owner *session, partNumber uint32) {
 	fx.t.Helper()
 	if r := fx.commit(raftcmd.PutPart{
