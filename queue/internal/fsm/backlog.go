@@ -8,11 +8,11 @@ import (
 )
 
 // backlog is a compact store, in order of acceptance, for calls that have not changed since they were
-// accepted. A million such calls must fit in memory, so each takes only 40 bytes in a chunk, which the
-// garbage collector does not scan, and about 13 bytes in the index. A call that changes moves to
+// accepted. A million such calls must fit in memory, so each takes only 40 bytes in a chunk, which Go's
+// garbage collector does not scan, and about 13 bytes in positionByID. A call that changes moves to
 // Machine.callsOutsideBacklog permanently.
 //
-// The position of a call is its chunk number times chunkSize plus its offset in the chunk.
+// The position of a call is its chunk number times callsPerChunk plus its offset in the chunk.
 type backlog struct {
 	positionByID idTable
 	chunks       []*chunk // indexed by chunk number; nil if the number is free
@@ -22,10 +22,12 @@ type backlog struct {
 	lastSeq      uint64 // highest sequence number ever added
 }
 
-const chunkSize = 512
+const callsPerChunk = 512
 
+// chunk is the backlog's unit of allocation. It is filled from the start, and the element of a removed call
+// is not reused.
 type chunk struct {
-	calls          [chunkSize]compactCall
+	calls          [callsPerChunk]compactCall
 	addedCount     int // number of calls ever added to the chunk
 	remainingCount int // number of calls not yet removed
 }
@@ -46,7 +48,7 @@ const externalBit = 1 << 31
 func (c *compactCall) isExternal() bool { return c.sizeAndExternalBit&externalBit != 0 }
 
 func (b *backlog) callAt(position uint32) *compactCall {
-	return &b.chunks[position/chunkSize].calls[position%chunkSize]
+	return &b.chunks[position/callsPerChunk].calls[position%callsPerChunk]
 }
 
 func (b *backlog) find(id raftcmd.ID) (position uint32, ok bool) {
@@ -59,10 +61,10 @@ func (b *backlog) add(compact compactCall) {
 	if n := len(b.chunkOrder); n > 0 {
 		c = b.chunks[b.chunkOrder[n-1]]
 	}
-	if c == nil || c.addedCount == chunkSize {
+	if c == nil || c.addedCount == callsPerChunk {
 		c = b.addChunk()
 	}
-	position := b.chunkOrder[len(b.chunkOrder)-1]*chunkSize + uint32(c.addedCount)
+	position := b.chunkOrder[len(b.chunkOrder)-1]*callsPerChunk + uint32(c.addedCount)
 	c.calls[c.addedCount] = compact
 	c.addedCount++
 	c.remainingCount++
@@ -91,14 +93,14 @@ func (b *backlog) remove(position uint32) compactCall {
 	*b.callAt(position) = compactCall{}
 	b.positionByID.remove(removed.id, position)
 	b.callCount--
-	chunkNumber := position / chunkSize
+	chunkNumber := position / callsPerChunk
 	c := b.chunks[chunkNumber]
 	c.remainingCount--
 	if c.remainingCount > 0 {
 		return removed
 	}
 	// Free the empty chunk unless it is still being filled. It is usually the oldest, so the search is short.
-	if i := slices.Index(b.chunkOrder, chunkNumber); c.addedCount == chunkSize || i < len(b.chunkOrder)-1 {
+	if i := slices.Index(b.chunkOrder, chunkNumber); c.addedCount == callsPerChunk || i < len(b.chunkOrder)-1 {
 		b.chunkOrder = slices.Delete(b.chunkOrder, i, i+1)
 		b.chunks[chunkNumber] = nil
 		b.freeChunks = append(b.freeChunks, chunkNumber)
@@ -142,7 +144,7 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 	c := m.expandCall(m.backlog.remove(position))
 	c.storedHash = recordHash(BucketCall, numberKey(c.seq), encodeCall(c))
 	m.callsOutsideBacklog[id] = c
-	m.unfinishedOutsideBacklog.push(c)
+	m.unfinishedOutsideBacklog.pushBack(c)
 	return c, true
 }
 
@@ -158,7 +160,7 @@ func (m *Machine) expandCall(compact compactCall) *call {
 // moveToBacklog moves c into the backlog if it has not changed since it was accepted. The caller must not use
 // c afterwards, because its memory may be reused.
 func (m *Machine) moveToBacklog(c *call) {
-	if c.seq <= m.backlog.lastSeq || !c.isCompactable() {
+	if c.seq <= m.backlog.lastSeq || !c.fitsCompactCall() {
 		return
 	}
 	delete(m.callsOutsideBacklog, c.id)
@@ -191,8 +193,8 @@ func (m *Machine) allocCall() *call {
 	return c
 }
 
-// isCompactable reports whether c can be stored as a compactCall without losing information.
-func (c *call) isCompactable() bool {
+// fitsCompactCall reports whether c can be stored as a compactCall without losing information.
+func (c *call) fitsCompactCall() bool {
 	return c.state == Queued && c.attempt == nil && c.extras == nil && c.attemptCount == 0 && c.maxAttempts == 0 &&
 		c.startedAtMs == 0 && c.nextAttemptAtMs == 0 &&
 		c.lastStatus == 0 && c.lastError == ""

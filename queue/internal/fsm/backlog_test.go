@@ -121,5 +121,5 @@ func (b *backlog) approxBytes() int {
 	for i := range b.positionByID.shards {
 		slots += len(b.positionByID.shards[i].slots)
 	}
-	return len(b.chunkOrder)*chunkSize*40 + slots*8
+	return len(b.chunkOrder)*callsPerChunk*40 + slots*8
 }

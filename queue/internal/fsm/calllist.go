@@ -8,7 +8,7 @@ type callList struct {
 	length      int
 }
 
-func (l *callList) push(c *call) {
+func (l *callList) pushBack(c *call) {
 	c.previous, c.next = l.last, nil
 	if l.last == nil {
 		l.first = c

@@ -14,6 +14,7 @@ const maxRetentionMs = 100 * 365 * 24 * 3600 * 1000
 // maxErrorBytes is the number of bytes of an attempt's error message that are stored.
 const maxErrorBytes = 500
 
+// acceptCall enqueues a new call, unless its ID or idempotency key is already in use.
 func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if a.hasCall(cmd.ID) {
 		return Result{IsDuplicate: true, ID: cmd.ID}
@@ -42,7 +43,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
 	a.callsOutsideBacklog[cmd.ID] = newCall
-	a.unfinishedOutsideBacklog.push(newCall)
+	a.unfinishedOutsideBacklog.pushBack(newCall)
 	newCall.function.counters.Accepted++
 	payload := cmd.Payload
 	if payload == nil {
@@ -96,6 +97,8 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	return Result{IssuedID: a.entryIndex}
 }
 
+// finishAttempt records the outcome of the attempt that cmd.Fence identifies. Depending on the outcome, the
+// call finishes, awaits its callback or gets another attempt.
 func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
@@ -135,6 +138,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		target.attempt.sessionID = 0
 		a.setCallState(target, AwaitingCallback)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
+		// A postponed attempt is retried like a failed one, but does not count against the attempt limit.
 		if cmd.Outcome == raftcmd.OutcomePostponed {
 			target.attemptCount--
 		}
@@ -162,6 +166,7 @@ func (a *applier) cancelCall(cmd raftcmd.Cancel) Result {
 	return Result{}
 }
 
+// expireCall turns a queued or delayed call into a dead letter without another attempt.
 func (a *applier) expireCall(cmd raftcmd.Expire) Result {
 	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
@@ -190,21 +195,21 @@ func (a *applier) finishCall(c *call, state State) {
 	if c.extras != nil && c.extras.responseSeq != 0 {
 		c.extras.responseExpiresAtMs = a.nowMs + int64(min(c.extras.responseRetentionMs, maxRetentionMs))
 	}
-	a.Machine.addToHistory(c, state)
+	a.Machine.addFinishedCall(c, state)
 	a.setCallState(c, state)
 }
 
-// addToHistory adds a finished call to its function's dead letters if it is Dead, to the heap of calls with a
-// retained response if it has such a response, and otherwise to the list of finished calls.
-func (m *Machine) addToHistory(c *call, state State) {
+// addFinishedCall files a finished call where it stays until it is dropped: with its function's dead letters if
+// state is Dead, in callsByResponseExpiry if it has a retained response, and otherwise in finishedCalls.
+func (m *Machine) addFinishedCall(c *call, state State) {
 	switch {
 	case state == Dead:
-		c.function.deadLetters.push(c)
+		c.function.deadLetters.pushBack(c)
 		m.deadLetterCount++
 	case c.extras != nil && c.extras.responseExpiresAtMs != 0:
 		m.callsByResponseExpiry.Push(c)
 	default:
-		m.finishedCalls.push(c)
+		m.finishedCalls.pushBack(c)
 	}
 }
 
@@ -234,7 +239,7 @@ func (a *applier) setCallState(c *call, state State) {
 	previousState := c.state
 	c.state = state
 	c.function.counters.countTransition(previousState, state)
-	a.Machine.updateCallUsage(c, previousState, state)
+	a.Machine.updateUnfinishedUsage(c, previousState, state)
 	a.markDirty(c)
 	a.changes = append(a.changes, Change{Call: c.toCall(), PreviousState: previousState})
 }

@@ -12,10 +12,10 @@ import (
 type callState struct {
 	lastFinishOrder uint64 // highest call.finishOrder assigned so far
 
-	totalUsage    Usage // of all calls
-	externalUsage Usage // of calls from external callers without an API key
+	totalUsage    Usage // resources that all calls count against quotas
+	externalUsage Usage // the part of totalUsage from external callers without an API key
 
-	// compact storage for the queued calls that have not changed since they were accepted
+	// backlog stores, in compact form, the queued calls that have not changed since they were accepted.
 	backlog             backlog
 	callsOutsideBacklog map[raftcmd.ID]*call // all other calls
 	functions           map[string]*function
@@ -28,7 +28,7 @@ type callState struct {
 	deadLetterCount                         int // across all functions
 
 	uploads     map[raftcmd.ID]*upload
-	uploadBytes uint64 // total size of uploads
+	uploadBytes uint64 // total size of the uploads in progress
 
 	idempotencyKeys   map[keyDigest]keyRecord
 	keysByExpiry      priority.Heap[keyExpiry]
@@ -81,7 +81,7 @@ type call struct {
 	maxAttempts     uint32
 	lastStatus      uint32 // HTTP status of the latest attempt
 	payloadSize     uint32
-	storedHash      uint64 // hash of the stored record
+	storedHash      uint64 // hash of the stored record, which is subtracted from the state hash when it changes
 	state           State
 	dirty           bool // the record must be written at the end of the entry
 	isDropped       bool // garbage-collected or purged, so the record must not be written again
@@ -178,19 +178,20 @@ func (m *Machine) loadCall(op Op) error {
 		m.loadedFinishedCalls = append(m.loadedFinishedCalls, c)
 		return nil
 	}
+	// A previous state of 0 counts the call as new.
 	c.function.counters.countTransition(0, c.state)
-	m.updateCallUsage(c, 0, c.state)
+	m.updateUnfinishedUsage(c, 0, c.state)
 	m.addRequestUsage(c)
-	m.unfinishedOutsideBacklog.push(c)
+	m.unfinishedOutsideBacklog.pushBack(c)
 	m.moveToBacklog(c)
 	return nil
 }
 
-// rebuildHistory adds the finished calls collected during Load to their lists, in finish order.
-func (m *Machine) rebuildHistory() {
+// addLoadedFinishedCalls adds the finished calls collected during Load to their lists, in finish order.
+func (m *Machine) addLoadedFinishedCalls() {
 	slices.SortFunc(m.loadedFinishedCalls, func(a, b *call) int { return cmp.Compare(a.finishOrder, b.finishOrder) })
 	for _, c := range m.loadedFinishedCalls {
-		m.addToHistory(c, c.state)
+		m.addFinishedCall(c, c.state)
 	}
 	m.loadedFinishedCalls = nil
 }

@@ -13,7 +13,7 @@ func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
-		a.unfinishedOutsideBacklog.push(c)
+		a.unfinishedOutsideBacklog.pushBack(c)
 		c.function.counters.Redriven++
 		a.setCallState(c, Queued)
 	})
@@ -24,8 +24,10 @@ func (a *applier) purgeDeadLetters(cmd raftcmd.Purge) Result {
 	return a.forEachDeadLetter(cmd.DeadLetterSelector, a.dropCall)
 }
 
-// forEachDeadLetter calls remove for each selected dead letter. remove must take the call out of its
-// function's list of dead letters.
+// forEachDeadLetter calls remove for the dead letter with selector.ID or, if that is zero, for the function's
+// dead letters up to selector.MaxFinishOrder, oldest first. It stops with HasMore set once the calls handled
+// add up to selector.Limit store operations. remove must take the call out of its function's list of dead
+// letters.
 func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove func(*call)) Result {
 	f := a.functions[selector.Function]
 	if f == nil {

@@ -17,7 +17,7 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	if m.installationID != "" {
 		add(BucketMeta, metaKeyInstallation, []byte(m.installationID))
 	}
-	add(BucketMeta, metaKeyState, m.encodeMetadata())
+	add(BucketMeta, metaKeyMachineMetadata, m.encodeMetadata())
 	calls := make([]*call, 0, len(m.callsOutsideBacklog)+m.backlog.callCount)
 	for _, c := range m.callsOutsideBacklog {
 		calls = append(calls, c)

@@ -44,7 +44,7 @@ type Bucket uint8
 
 // Buckets of the store. Keys are big endian so that they sort.
 const (
-	BucketMeta Bucket = iota // two keys: "state" (clock, sequence numbers) and "installation"
+	BucketMeta Bucket = iota // the machine's clock and sequence counters, and the installation ID
 	BucketCall               // sequence → call record without payload
 	// BucketPayload maps a sequence number to payload bytes. A retained response has its own sequence number.
 	// So does an uploaded body, whose keys end in the part number (see PartKey).
@@ -52,10 +52,10 @@ const (
 	BucketFunction       // function → Counters
 	BucketSession        // session id → session record
 	BucketLock           // lock → lock record
-	BucketActivity       // function → unix ms
+	BucketActivity       // function → time of its last activity, in Unix milliseconds
 	BucketOverride       // function → replica count set by an operator
 	BucketIdempotencyKey // digest of function and idempotency key → key record
-	BucketUpload         // id → upload record
+	BucketUpload         // call ID → record of a body that is being uploaded in parts
 	BucketKindRecords    // Kind.Number and key → a record of a pluggable state machine; created on first use
 
 	NumBuckets = int(BucketKindRecords) + 1 // number of buckets
@@ -105,12 +105,13 @@ type Call struct {
 	NextAttemptUnixMs int64 // set while Delayed
 	ExpireUnixMs      int64 // no attempt starts after this time; 0 means never
 	FinishedUnixMs    int64
-	LastStatus        uint32
-	LastError         string
-	Session           uint64 // ID of the delivering edge's session; set while Running
+	// LastStatus is the HTTP status of the latest attempt, and LastError is its error message.
+	LastStatus uint32
+	LastError  string
+	Session    uint64 // ID of the delivering edge's session; set while Running
 	// Fence is the fencing token of the attempt. It is set while Running or AwaitingCallback.
 	Fence                 uint64
-	Replica               string // set while Running or AwaitingCallback
+	Replica               string // the replica that the attempt goes to; set while Running or AwaitingCallback
 	PayloadSize           uint32 // payload size in bytes, excluding Body
 	Body                  *Body  // nil unless the body was uploaded in parts; read-only
 	FinishOrder           uint64 // increases with each call that finishes; 0 while unfinished
@@ -160,9 +161,10 @@ type Session struct {
 	Incarnation string // distinguishes restarts of a process that keeps its name
 	Kind        uint8  // edge or scaler, as a wire.SessionKind
 	Address     string
+	// Expired reports that the session timed out instead of being closed.
 	Expired     bool
 	Ended       bool  // set only in a Change: closed, expired or replaced by another incarnation
-	EndedUnixMs int64 // set if Expired
+	EndedUnixMs int64 // when the session expired; set only if Expired
 }
 
 // Lock is a lock held by a live session.

@@ -7,7 +7,8 @@ import (
 )
 
 // collectGarbage deletes expired responses, finished calls, dead letters, idempotency keys, sessions and
-// replica overrides. The result has HasMore set if cmd.Limit left work undone.
+// replica overrides. cmd.Limit bounds the work, in approximate store operations, and 0 means no limit. The
+// result has HasMore set if the limit left work undone.
 func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 	remainingWork := int64(cmd.Limit)
 	if cmd.Limit == 0 {
@@ -24,7 +25,7 @@ func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 		}
 	}
 	for remainingWork > 0 {
-		f := a.functionWithExpiredDeadLetter(cmd)
+		f := a.functionWithDeadLetterToDrop(cmd)
 		if f == nil {
 			break
 		}
@@ -32,12 +33,12 @@ func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 		a.dropCall(f.deadLetters.first)
 	}
 	for ; remainingWork > 0 && a.hasExpiredKey(); remainingWork-- {
-		a.dropOldestKey()
+		a.dropEarliestExpiringKey()
 	}
 	a.dropExpiredSessions(cmd)
 	a.expireOverrides()
 	return Result{
-		HasMore: a.hasExpiredResponse() || a.hasFinishedCallToDrop(cmd) || a.functionWithExpiredDeadLetter(cmd) != nil ||
+		HasMore: a.hasExpiredResponse() || a.hasFinishedCallToDrop(cmd) || a.functionWithDeadLetterToDrop(cmd) != nil ||
 			a.hasExpiredKey(),
 	}
 }
@@ -52,9 +53,9 @@ func (m *Machine) hasFinishedCallToDrop(cmd raftcmd.CollectGarbage) bool {
 	return m.finishedCalls.first != nil && m.finishedCalls.first.finishedAtMs < cmd.FinishedBeforeUnixMs
 }
 
-// functionWithExpiredDeadLetter returns the function that has the oldest of the dead letters that cmd
+// functionWithDeadLetterToDrop returns the function that has the oldest of the dead letters that cmd
 // requires to be dropped, or nil if there is none.
-func (m *Machine) functionWithExpiredDeadLetter(cmd raftcmd.CollectGarbage) *function {
+func (m *Machine) functionWithDeadLetterToDrop(cmd raftcmd.CollectGarbage) *function {
 	var oldestOwner *function
 	// Only leaders of older releases set MaxDeadLetters, a limit that drops the oldest dead letters
 	// regardless of their function.
@@ -80,7 +81,7 @@ func (a *applier) expireResponse() {
 	a.dropResponse(c)
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
-	a.Machine.addToHistory(c, c.state)
+	a.Machine.addFinishedCall(c, c.state)
 	a.markDirty(c)
 }
 
@@ -99,6 +100,7 @@ func (a *applier) dropCall(c *call) {
 	}
 	a.dropResponse(c)
 	delete(a.callsOutsideBacklog, c.id)
+	// With a nil key and record, this removes the call from the state hash.
 	a.updateCallHash(c, nil, nil)
 	c.isDropped = true
 	a.deleteRecord(BucketCall, numberKey(c.seq))

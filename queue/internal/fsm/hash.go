@@ -7,8 +7,8 @@ import (
 
 // The hash of the state is the sum of the hashes of its records, so the order of records does not matter.
 // Each operation subtracts the hash of the old record and adds that of the new one. Payloads are not kept in
-// memory, so their hashes cannot be subtracted. Instead, the machine's metadata record (metaKeyState) holds
-// the sum of the hashes of all payloads ever stored.
+// memory, so their hashes cannot be subtracted. Instead, the machine's metadata record
+// (metaKeyMachineMetadata) holds the sum of the hashes of all payloads ever stored.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -24,7 +24,7 @@ func recordHashKey(bucket Bucket, key []byte) string {
 // Hash returns a hash of the whole state except the applied index. It is equal on all nodes that have applied
 // the same commands.
 func (m *Machine) Hash() uint64 {
-	return m.recordHashSum + recordHash(BucketMeta, metaKeyState, m.encodeMetadata())
+	return m.recordHashSum + recordHash(BucketMeta, metaKeyMachineMetadata, m.encodeMetadata())
 }
 
 // updateHash updates the state hash for a write, or for a deletion if value is nil. Calls and idempotency
@@ -35,11 +35,11 @@ func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
 		m.payloadHashSum += recordHash(bucket, key, sum)
 	}
 	if bucket == BucketPayload || bucket == BucketCall || bucket == BucketIdempotencyKey ||
-		bucket == BucketMeta && string(key) == string(metaKeyState) {
+		bucket == BucketMeta && string(key) == string(metaKeyMachineMetadata) {
 		return
 	}
 	if bucket == BucketKindRecords && len(key) > 0 && m.kindByNumber(key[0]).suppliesRemovedValues {
-		if value != nil { // Entry.Remove has already subtracted the hash of a deleted record
+		if value != nil { // Entry.DeleteWithValue has already subtracted the hash of a deleted record
 			m.recordHashSum += recordHash(bucket, key, value)
 		}
 		return

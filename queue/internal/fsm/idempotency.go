@@ -19,8 +19,8 @@ type keyRecord struct {
 	callID                raftcmd.ID
 	requestHash           raftcmd.Hash
 	expiresAtMs           int64          // the key may be reused from this time on
-	caller                raftcmd.Caller // zero, like the fields below, if an older release accepted the call
-	functionNumberPlusOne uint32         // 0 if the function is not recorded
+	caller                raftcmd.Caller // who used the key; zero, like the fields below, in older releases' records
+	functionNumberPlusOne uint32         // 1 + index into Machine.functionsByNumber; 0 if the function is not recorded
 	isExternal            bool
 	isSecondary           bool // another caller used the same key first; see lookupKey
 }
@@ -36,9 +36,9 @@ func (k keyExpiry) expiresBefore(other keyExpiry) bool {
 		k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
 }
 
-// keysExpiredPerInsert is the number of expired keys that are dropped for each new key, so that a machine at
+// expiredKeysDroppedPerInsert is the number of expired keys that are dropped for each new key, so that a machine at
 // its key limit frees space without waiting for the next garbage collection.
-const keysExpiredPerInsert = 2
+const expiredKeysDroppedPerInsert = 2
 
 // digestOf returns the digest of a function's idempotency key, combined with any extra inputs.
 func digestOf(function, key string, extraInputs ...string) keyDigest {
@@ -101,8 +101,8 @@ func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 		return result
 	}
 	for droppedCount := 0; a.hasExpiredKey() &&
-		(droppedCount < keysExpiredPerInsert || a.hasAnyKey(digests)); droppedCount++ {
-		a.dropOldestKey() // repeated until no expired key occupies the new digests
+		(droppedCount < expiredKeysDroppedPerInsert || a.hasAnyKey(digests)); droppedCount++ {
+		a.dropEarliestExpiringKey() // repeated until no expired key occupies the new digests
 	}
 	if cmd.MaxKeys > 0 && uint64(len(a.idempotencyKeys)+len(digests)) > cmd.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
@@ -122,6 +122,7 @@ func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 	return nil
 }
 
+// hasAnyKey reports whether a key, expired or not, is stored under one of the digests.
 func (m *Machine) hasAnyKey(digests []keyDigest) bool {
 	return slices.ContainsFunc(digests, func(digest keyDigest) bool { _, ok := m.idempotencyKeys[digest]; return ok })
 }
@@ -141,7 +142,7 @@ func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 	m.updateUsage(m.functionOf(k), k.isExternal, func(u *Usage) { u.Keys++ })
 }
 
-func (a *applier) dropOldestKey() {
+func (a *applier) dropEarliestExpiringKey() {
 	oldest := a.keysByExpiry.Pop()
 	k := a.idempotencyKeys[oldest.digest]
 	a.updateKeyHash(oldest.digest, k, true)

@@ -32,6 +32,7 @@ func (t *idTable) shardAndTag(id raftcmd.ID) (s *shard, tag uint32) {
 
 func packSlot(tag, position uint32) uint64 { return uint64(tag)<<32 | uint64(position+1) }
 
+// mask returns the bit mask that wraps an index around the slots, whose number is a power of two.
 func (s *shard) mask() uint32 { return uint32(len(s.slots) - 1) }
 
 // find returns the position of id. matches must report whether a candidate position holds id.
@@ -51,6 +52,7 @@ func (t *idTable) find(id raftcmd.ID, matches func(position uint32) bool) (posit
 // add inserts an id that is not in the table.
 func (t *idTable) add(id raftcmd.ID, position uint32) {
 	s, tag := t.shardAndTag(id)
+	// Grow the shard when it would be more than three quarters full.
 	if (s.usedSlots+1)*4 > len(s.slots)*3 {
 		s.resize(max(8, 2*len(s.slots)))
 	}
@@ -93,6 +95,7 @@ func (t *idTable) remove(id raftcmd.ID, position uint32) {
 	}
 	s.slots[gap] = 0
 	s.usedSlots--
+	// Shrink the shard when it is less than one eighth full.
 	if len(s.slots) > 8 && s.usedSlots*8 < len(s.slots) {
 		s.resize(len(s.slots) / 2)
 	}

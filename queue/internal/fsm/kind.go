@@ -23,9 +23,9 @@ type Kind struct {
 	// commands get a new meaning or a new field. A proposer uses a new version only when every cluster member
 	// supports it (see raftnode.Node.KindVersion).
 	Version uint8
-	// SuppliesRemovedValues declares that the kind uses Entry.Add and Entry.Remove instead of Put and Delete.
-	// Since Remove is given the old value, the machine need not remember the hash of each record in order to
-	// update the state hash, which saves about 100 bytes per record.
+	// SuppliesRemovedValues declares that the kind uses Entry.PutNew and Entry.DeleteWithValue instead of Put
+	// and Delete. Since DeleteWithValue is given the old value, the machine need not remember the hash of
+	// each record in order to update the state hash, which saves about 100 bytes per record.
 	SuppliesRemovedValues bool
 	// New returns the initial state.
 	New func() KindState
@@ -66,14 +66,16 @@ func StateOf[S KindState](m *Machine) (state S) {
 // Entry is a kind's handle on the log entry that is being applied. A command may affect the machine and the
 // store only through its methods.
 type Entry struct {
-	applier *applier
-	kind    uint8
+	applier    *applier
+	kindNumber uint8
 }
 
-// Index returns the entry's index. A later command has the same or a higher index.
+// Index returns the entry's index in the Raft log. Commands that are batched in one entry share its index.
 func (e *Entry) Index() uint64 { return e.applier.entryIndex }
 
-// NowUnixMs is the machine's clock in UTC milliseconds. It goes back only as ClockRewinder describes.
+// NowUnixMs returns the machine's clock in Unix milliseconds. It never decreases, except when a
+// raftcmd.RewindClock command corrects a clock that was ahead. A kind that stores times can react to that by
+// implementing ClockRewinder.
 func (e *Entry) NowUnixMs() int64 { return e.applier.nowMs }
 
 // Put stores a record. Key and value are copied. Keys are private to the kind.
@@ -84,12 +86,14 @@ func (e *Entry) Put(key, value []byte) {
 // Delete removes a record, if present.
 func (e *Entry) Delete(key []byte) { e.applier.deleteRecord(BucketKindRecords, e.storeKey(key)) }
 
-// Add stores a record under a key that is not in use. Kinds that set SuppliesRemovedValues use it instead of
-// Put.
-func (e *Entry) Add(key, value []byte) { e.Put(key, value) }
+// PutNew is Put for kinds that set SuppliesRemovedValues. The key must not be in use: overwriting a record is
+// not detected, and leaves its old value in the state hash.
+func (e *Entry) PutNew(key, value []byte) { e.Put(key, value) }
 
-// Remove removes the record that Add has stored with this key and this value.
-func (e *Entry) Remove(key, value []byte) {
+// DeleteWithValue is Delete for kinds that set SuppliesRemovedValues. value must be exactly what PutNew
+// stored under key. It is subtracted from the state hash without being checked, so a wrong value corrupts the
+// hash.
+func (e *Entry) DeleteWithValue(key, value []byte) {
 	e.applier.Machine.recordHashSum -= recordHash(BucketKindRecords, e.storeKey(key), value)
 	e.Delete(key)
 }
@@ -109,8 +113,9 @@ func (e *Entry) PutPart(seq uint64, number uint32, part []byte) {
 // DeleteParts removes the parts that PutPart has stored.
 func (e *Entry) DeleteParts(seq uint64, parts uint32) { e.applier.removeParts(seq, parts) }
 
+// storeKey prefixes key with the kind's number, which keeps the keys of different kinds apart.
 func (e *Entry) storeKey(key []byte) []byte {
-	return append(append(make([]byte, 0, 1+len(key)), e.kind), key...)
+	return append(append(make([]byte, 0, 1+len(key)), e.kindNumber), key...)
 }
 
 // PutPayload stores a copy of data that the kind does not keep in memory, and returns its sequence number.
@@ -136,7 +141,7 @@ func (e *Entry) ClaimKey(c raftcmd.Accept) *Result { return e.applier.claimKey(c
 // Notify sends event to the machine's watchers once the entry has been applied.
 func (e *Entry) Notify(event any) {
 	e.applier.changes = append(e.applier.changes, Change{
-		Topic: TopicKind, KindChange: &KindChange{Kind: e.kind, Event: event},
+		Topic: TopicKind, KindChange: &KindChange{Kind: e.kindNumber, Event: event},
 	})
 }
 
@@ -188,7 +193,7 @@ func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	if k.state == nil { // see CheckKinds
 		return Result{Code: Invalid, Detail: unknownKindError(kindCommand.Kind).Error()}, true
 	}
-	return k.state.Apply(&Entry{applier: a, kind: kindCommand.Kind}, kindCommand.Body), true
+	return k.state.Apply(&Entry{applier: a, kindNumber: kindCommand.Kind}, kindCommand.Body), true
 }
 
 func loadKindRecord(m *Machine, o Op) (handled bool, err error) {

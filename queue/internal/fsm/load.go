@@ -18,7 +18,7 @@ func Load(appliedIndex uint64, forEachRecord func(func(Op) error) error, kinds .
 	if err != nil {
 		return nil, err
 	}
-	m.rebuildHistory()
+	m.addLoadedFinishedCalls()
 	return m, nil
 }
 

@@ -13,13 +13,14 @@ import (
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {
+	// appliedIndex is the Raft log index of the last applied entry.
 	appliedIndex uint64
-	nowMs        int64  // latest batch timestamp since the last RewindClock
+	nowMs        int64  // the machine's clock: the highest batch timestamp since the clock was last set back
 	lastSeq      uint64 // last sequence number given to a call, a retained response or an upload
 	lastToken    uint64 // last session ID or lock token issued
 
-	recordHashSum  uint64 // over all records except payloads and the one under metaKeyState
-	payloadHashSum uint64 // over all payloads ever stored
+	recordHashSum  uint64 // sum of the hashes of all records except payloads and the metadata record
+	payloadHashSum uint64 // sum of the hashes of all payloads ever stored
 	recordHashes   recordHashMap
 
 	callState
@@ -84,7 +85,7 @@ type applier struct {
 	results        []Result
 	changes        []Change
 	ops            []Op
-	dirtyCalls     []*call // written by flushCalls
+	dirtyCalls     []*call // calls whose records flushCalls writes at the end of the entry
 	dirtyFunctions []*function
 	arena          []byte // backing memory for keys and records
 }
@@ -123,7 +124,7 @@ func (a *applier) applyCommand(c raftcmd.Command) Result {
 // flush writes the records that are written once per entry.
 func (a *applier) flush() {
 	a.flushCalls()
-	a.putRecord(BucketMeta, metaKeyState, a.encodeMetadata())
+	a.putRecord(BucketMeta, metaKeyMachineMetadata, a.encodeMetadata())
 }
 
 func (a *applier) putRecord(b Bucket, key, value []byte) {
@@ -143,6 +144,8 @@ func (a *applier) issueToken() uint64 {
 	return a.Machine.lastToken
 }
 
+// numberKey returns the store key for a sequence number or a session ID. It is big endian, so keys sort
+// numerically.
 func numberKey(n uint64) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 0, 8), n)
 }

@@ -173,6 +173,8 @@ type keyUse struct {
 	expiresAtMs int64
 }
 
+// check returns an error if the results of the batch's Accept commands contradict the model, and adds the new
+// uses of keys to it.
 func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error {
 	for i, c := range b.Commands {
 		a, ok := c.(raftcmd.Accept)

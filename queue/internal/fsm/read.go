@@ -32,8 +32,8 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 // UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
 // acceptance.
 func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
-	// Merge the two places where unfinished calls are kept: the backlog, which holds untouched queued calls
-	// in compact form and in order, and an unordered list of all the others.
+	// Merge the two places where unfinished calls are kept: the backlog, which holds the queued calls that
+	// have not changed since they were accepted, in order, and an unordered list of all the others.
 	return func(yield func(Call) bool) {
 		outsideBacklog := make([]*call, 0, m.unfinishedOutsideBacklog.length)
 		for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
@@ -131,12 +131,12 @@ func (m *Machine) CallCounts() (unfinished, finished, dead int) {
 // HasGarbage reports whether cmd would remove anything. The leader uses it to avoid proposing a command that
 // has no effect.
 func (m *Machine) HasGarbage(cmd raftcmd.CollectGarbage) bool {
-	if m.hasExpiredResponse() || m.hasFinishedCallToDrop(cmd) || m.functionWithExpiredDeadLetter(cmd) != nil ||
+	if m.hasExpiredResponse() || m.hasFinishedCallToDrop(cmd) || m.functionWithDeadLetterToDrop(cmd) != nil ||
 		m.hasExpiredKey() {
 		return true
 	}
 	for _, s := range m.sessions {
-		if s.isGarbage(cmd) {
+		if s.expiredBeforeCutoff(cmd) {
 			return true
 		}
 	}

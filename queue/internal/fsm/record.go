@@ -10,12 +10,13 @@ import (
 
 // Keys in BucketMeta.
 var (
-	metaKeyState        = []byte("state") // the machine's metadata; see encodeMetadata
-	metaKeyInstallation = []byte("installation")
+	metaKeyMachineMetadata = []byte("state") // the machine's clock, sequence counters and payloadHashSum
+	metaKeyInstallation    = []byte("installation")
 )
 
 var errMalformedRecord = errors.New("record is malformed")
 
+// encodeMetadata returns the record that is stored under metaKeyMachineMetadata.
 func (m *Machine) encodeMetadata() []byte {
 	b := binary.AppendVarint(make([]byte, 0, 50), m.nowMs)
 	b = binary.AppendUvarint(b, m.lastSeq)
@@ -45,6 +46,8 @@ func estimateCallRecordSize(c *call) int {
 	return n
 }
 
+// appendCall appends the record of c to b. The extras, the uploaded body and externalMarker are optional and
+// have no presence flags: decodeCall detects each of them by the number of bytes that remain.
 func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
 	b = append(b, byte(c.state))
@@ -72,7 +75,7 @@ func appendCall(b []byte, c *call) []byte {
 		b = binary.AppendUvarint(b, extras.responseSeq)
 		b = binary.AppendVarint(b, extras.responseExpiresAtMs)
 		if extras.uploadedBody != nil {
-			b = appendBody(b, extras.uploadedBody) // at least five bytes
+			b = appendBody(b, extras.uploadedBody) // at least five bytes, so not mistaken for externalMarker either
 		}
 	}
 	if c.isExternal {
@@ -86,6 +89,7 @@ func appendCall(b []byte, c *call) []byte {
 const externalMarker = 1
 
 func (m *Machine) decodeCall(key, value []byte) (*call, error) {
+	// The key is the 8-byte sequence number. The value starts with the 16-byte ID and one byte for the state.
 	if len(key) != 8 || len(value) < 17 {
 		return nil, errMalformedRecord
 	}
@@ -105,6 +109,7 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 			previousStartedAtMs: r.readInt(),
 		}
 	}
+	// More than one remaining byte means that an optional section follows. A single byte is externalMarker.
 	if len(r.buf) > 1 {
 		c.extras = &callExtras{
 			expiresAtMs: r.readInt(), responseRetentionMs: r.readUint(), responseSeq: r.readUint(),
@@ -209,15 +214,17 @@ type recordReader struct {
 
 func (r *recordReader) readUint() uint64 {
 	v, n := binary.Uvarint(r.buf)
-	return consumeVarint(r, v, n)
+	return advancePastVarint(r, v, n)
 }
 
 func (r *recordReader) readInt() int64 {
 	v, n := binary.Varint(r.buf)
-	return consumeVarint(r, v, n)
+	return advancePastVarint(r, v, n)
 }
 
-func consumeVarint[T any](r *recordReader, v T, n int) T {
+// advancePastVarint takes the results of binary.Varint or binary.Uvarint, skips the n bytes that were read,
+// and returns v. If n reports an error, it marks r as failed and returns zero.
+func advancePastVarint[T any](r *recordReader, v T, n int) T {
 	if n <= 0 {
 		var zero T
 		r.buf, r.failed = nil, true

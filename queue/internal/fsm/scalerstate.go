@@ -6,6 +6,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // override. It also holds the installation ID.
 type scalerState struct {
 	installationID string
+	// lastActivityMs (in Unix milliseconds) and overrides are keyed by function name.
 	lastActivityMs map[string]int64
 	overrides      map[string]Override
 }

@@ -33,8 +33,9 @@ func (m *Machine) Select(s Selection, limit int) []Call {
 			return nil
 		}
 	}
-	// The backlog holds untouched calls in order of acceptance, but all other unfinished calls are unordered.
-	// A heap keeps the earliest matches among those, with the latest of them on top.
+	// The backlog holds, in order of acceptance, the queued calls that have not changed since they were
+	// accepted. All other unfinished calls are unordered. A heap keeps the earliest matches among those, with
+	// the latest of them on top.
 	earliestMatches := priority.New(func(a, b *call) bool { return a.seq > b.seq })
 	for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
 		if fn != nil && c.function != fn || !s.matches(c.seq, c.state) {

@@ -46,20 +46,22 @@ func loadSessionRecord(m *Machine, op Op) (handled bool, err error) {
 	}
 }
 
-// isGarbage reports whether cmd drops the session, which it does if the session expired before cmd's cutoff
-// time.
-func (s *Session) isGarbage(cmd raftcmd.CollectGarbage) bool {
+// expiredBeforeCutoff reports whether the session expired before the cutoff time of cmd, which therefore
+// drops it.
+func (s *Session) expiredBeforeCutoff(cmd raftcmd.CollectGarbage) bool {
 	return s.Expired && s.EndedUnixMs < cmd.FinishedBeforeUnixMs
 }
 
 func (a *applier) dropExpiredSessions(cmd raftcmd.CollectGarbage) {
 	for _, id := range sortedKeys(a.sessions) {
-		if s := a.sessions[id]; s.isGarbage(cmd) {
+		if s := a.sessions[id]; s.expiredBeforeCutoff(cmd) {
 			a.dropSession(s)
 		}
 	}
 }
 
+// openSession opens a session, and replaces any other of the same name. If the same incarnation (run of the
+// process) already has a live session, that session's ID is returned instead.
 func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	if cmd.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}
@@ -81,6 +83,8 @@ func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	return Result{IssuedID: session.ID}
 }
 
+// endSession ends a live session. A closed session is deleted, whereas an expired one is kept until it is
+// garbage-collected.
 func (a *applier) endSession(cmd raftcmd.EndSession) Result {
 	s, ok := a.sessions[cmd.Session]
 	if !ok || s.Expired {
@@ -128,6 +132,7 @@ func (a *applier) releaseLocksOf(session uint64) {
 func (a *applier) deleteLock(l Lock) {
 	delete(a.locks, l.Name)
 	a.deleteRecord(BucketLock, []byte(l.Name))
+	// A Session of 0 tells watchers that the lock was released.
 	l.Session = 0
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
 }

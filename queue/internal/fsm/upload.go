@@ -11,13 +11,13 @@ import (
 // upload is a large request body that an edge is storing in parts, before it proposes the Accept command that
 // turns the body into a call. Until then it appears in no call counter.
 type upload struct {
-	id            raftcmd.ID
-	seq           uint64 // the sequence number under which the parts are stored
-	sessionID     uint64 // always live, because the upload is dropped when its session ends
-	partCount     uint32
-	partSize      uint32 // size in bytes of each part except the last
-	size          uint64 // total size in bytes
-	lastPartIndex uint64 // log index of the latest part
+	id               raftcmd.ID
+	seq              uint64 // the sequence number under which the parts are stored
+	sessionID        uint64 // always live, because the upload is dropped when its session ends
+	partCount        uint32
+	partSize         uint32 // size in bytes of each part except the last
+	size             uint64 // total size in bytes
+	lastPartLogIndex uint64 // index of the Raft log entry that stored the latest part
 }
 
 // Upload is an exported snapshot of a request body that is being stored in parts.
@@ -44,6 +44,8 @@ func PartKey(seq uint64, partNumber uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), seq), partNumber)
 }
 
+// putPart stores the next part of an upload. Part 0 starts the upload and sets the size of all parts but the
+// last.
 func (a *applier) putPart(cmd raftcmd.PutPart) Result {
 	size := uint64(len(cmd.Data))
 	u := a.uploads[cmd.ID]
@@ -76,7 +78,7 @@ func (a *applier) putPart(cmd raftcmd.PutPart) Result {
 	}
 	u.partCount++
 	u.size += size
-	u.lastPartIndex = a.entryIndex
+	u.lastPartLogIndex = a.entryIndex
 	a.Machine.uploadBytes += size
 	a.putRecord(BucketPayload, PartKey(u.seq, cmd.Number), cmd.Data)
 	a.putRecord(BucketUpload, u.storeKey(), encodeUpload(u))
@@ -84,12 +86,14 @@ func (a *applier) putPart(cmd raftcmd.PutPart) Result {
 	return Result{}
 }
 
+// applyDropUpload drops an unfinished upload. If cmd.LastPartIndex is set, it does so only if no part has
+// arrived since that log index.
 func (a *applier) applyDropUpload(cmd raftcmd.DropUpload) Result {
 	u := a.uploads[cmd.ID]
 	switch {
 	case u == nil:
 		return Result{Code: NotFound, Detail: "no upload of this id is under way"}
-	case cmd.LastPartIndex != 0 && cmd.LastPartIndex != u.lastPartIndex:
+	case cmd.LastPartIndex != 0 && cmd.LastPartIndex != u.lastPartLogIndex:
 		return Result{Code: Conflict, Detail: "upload has moved on"}
 	}
 	a.dropUpload(u)
@@ -165,11 +169,12 @@ func (c *call) storeOpsToDrop() int64 {
 	return 1
 }
 
-// storeKey returns a copy of the ID, because store operations outlive the upload.
+// storeKey returns the upload's key in BucketUpload. It is a copy of the ID, because store operations outlive
+// the upload.
 func (u *upload) storeKey() []byte { return slices.Clone(u.id[:]) }
 
 func (u *upload) toUpload() Upload {
-	return Upload{ID: u.id, Session: u.sessionID, Parts: u.partCount, Bytes: u.size, LastPartIndex: u.lastPartIndex}
+	return Upload{ID: u.id, Session: u.sessionID, Parts: u.partCount, Bytes: u.size, LastPartIndex: u.lastPartLogIndex}
 }
 
 func (m *Machine) isSessionLive(session uint64) bool {
@@ -201,7 +206,7 @@ func (m *Machine) UploadSizes() (uploads int, bytes uint64) { return len(m.uploa
 
 func encodeUpload(u *upload) []byte {
 	b := make([]byte, 0, 40)
-	for _, v := range []uint64{u.seq, u.sessionID, uint64(u.partCount), uint64(u.partSize), u.size, u.lastPartIndex} {
+	for _, v := range []uint64{u.seq, u.sessionID, uint64(u.partCount), uint64(u.partSize), u.size, u.lastPartLogIndex} {
 		b = binary.AppendUvarint(b, v)
 	}
 	return b
@@ -219,7 +224,7 @@ func decodeUpload(key, value []byte) (*upload, error) {
 	u.partCount = uint32(r.readUint())
 	u.partSize = uint32(r.readUint())
 	u.size = r.readUint()
-	u.lastPartIndex = r.readUint()
+	u.lastPartLogIndex = r.readUint()
 	return u, r.checkEnd()
 }
 

@@ -42,8 +42,8 @@ func (m *Machine) updateUsage(f *function, isExternal bool, update func(*Usage))
 	}
 }
 
-// updateCallUsage updates the number of unfinished calls after a state transition.
-func (m *Machine) updateCallUsage(c *call, from, to State) {
+// updateUnfinishedUsage updates the number of unfinished calls after a state transition.
+func (m *Machine) updateUnfinishedUsage(c *call, from, to State) {
 	wasUnfinished, isUnfinished := from.isUnfinished(), to.isUnfinished()
 	switch {
 	case !wasUnfinished && isUnfinished:

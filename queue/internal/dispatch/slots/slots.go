@@ -20,6 +20,7 @@ const RotationInterval = 250 * time.Millisecond
 // Pool tracks how one concurrency limit, of a function or of a replica, is divided among edge sessions. The
 // zero value is an empty pool.
 type Pool struct {
+	// shares is keyed by session ID.
 	shares map[uint64]*share
 }
 
@@ -28,7 +29,7 @@ type share struct {
 	granted  uint32 // slots that the session was last told it may use
 	reserved uint32 // slots that it may still be using; at least granted
 	wanted   uint32 // slots that it could use now
-	version  uint64 // of the message that set granted; 0 if the session reported the value itself
+	version  uint64 // version of the grant message that set granted; 0 if granted came from a report
 }
 
 // RecordReport records a session's report. held is the number of slots that it uses or may use, wanted is the
@@ -123,6 +124,8 @@ func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant
 	for _, id := range sessionIDs {
 		beingReturned += int64(p.shares[id].reserved - p.shares[id].granted)
 	}
+	// Take back enough slots to cover the deficits that free and returning slots do not, or to get down to a
+	// limit that was lowered.
 	toReclaim := max(totalDeficit-max(0, freeSlots)-beingReturned, totalGranted-int64(limit))
 	for _, i := range slices.Backward(byDeficit) {
 		surplus := -deficit(i)

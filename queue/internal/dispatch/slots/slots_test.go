@@ -91,11 +91,11 @@ func TestSingleSlotRotates(t *testing.T) {
 // connection.
 type simulation struct {
 	*rand.Rand
-	limit   uint32
-	pool    *Pool
-	version uint64
-	now     time.Time
-	edges   []*edge
+	limit            uint32
+	pool             *Pool
+	lastGrantVersion uint64
+	now              time.Time
+	edges            []*edge
 }
 
 type edge struct {
@@ -122,6 +122,7 @@ func (e *edge) newReport(initial bool) message {
 	}
 }
 
+// sendReport sends a follow-up report, unless the edge has yet to send its initial one.
 func (e *edge) sendReport() {
 	if len(e.toLeader) > 0 || e.hasReported {
 		e.toLeader = append(e.toLeader, e.newReport(false))
@@ -138,13 +139,13 @@ func (sim *simulation) plan() {
 	if slices.ContainsFunc(sim.edges, func(e *edge) bool { return !e.hasReported }) {
 		return // an edge that has not reported may hold slots
 	}
-	sim.version++
-	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.version)
+	sim.lastGrantVersion++
+	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.lastGrantVersion)
 	for _, grant := range grants {
 		for _, e := range sim.edges {
 			// A grant to an edge that is reconnecting goes to its closed connection, and is lost.
 			if e.session == grant.Session && !(len(e.toLeader) > 0 && e.toLeader[0].isInitial) {
-				e.fromLeader = append(e.fromLeader, message{granted: grant.Slots, version: sim.version})
+				e.fromLeader = append(e.fromLeader, message{granted: grant.Slots, version: sim.lastGrantVersion})
 			}
 		}
 	}

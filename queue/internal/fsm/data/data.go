@@ -64,11 +64,12 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	case *wire.DataCommand_Part:
 		return a.putPart(op.Part)
 	case *wire.DataCommand_DropUpload:
-		return a.dropKey(tableUploads, string(op.DropUpload))
+		return a.dropItemByKey(tableUploads, string(op.DropUpload))
 	case *wire.DataCommand_Expire:
+		// Expire is the maximum amount of work; see expireItems.
 		return a.expireItems(int(op.Expire))
 	case *wire.DataCommand_Free: // the sequence number of a deleted file whose parts can now be removed
-		return a.dropKey(tableDeletedFiles, seqKey(op.Free))
+		return a.dropItemByKey(tableDeletedFiles, seqKey(op.Free))
 	}
 	if command.GetSequenceFloor() != 0 {
 		return fsm.Result{}
@@ -94,6 +95,7 @@ func (s *State) Load(_, value []byte) error {
 // with its own rate-limited commands, within a second of expiry (see NextExpiry).
 func (*State) CleanupCommand(int64) []byte { return nil }
 
+// seqKey returns the key in tableDeletedFiles of the file with the given sequence number.
 func seqKey(seq uint64) string { return string(binary.BigEndian.AppendUint64(nil, seq)) }
 
 func (s *State) getItem(t table, key string) (Item, bool) { return s.indexes[t].get(key).decodeItem() }
@@ -111,7 +113,7 @@ func (s *State) addToIndex(t table, item *Item, r record) {
 func (a applier) addItem(t table, item *Item) {
 	r := item.encodeRecord()
 	a.addToIndex(t, item, r)
-	a.entry.Add(storeKeyValue(t, item.ETag, r))
+	a.entry.PutNew(storeKeyValue(t, item.ETag, r))
 	if item.ExpiresAtMs != 0 || t == tableDeletedFiles {
 		a.entry.Notify(ExpiryScheduled(item.ExpiresAtMs))
 	}
@@ -125,7 +127,7 @@ func (a applier) removeItemRecord(t table, item *Item) {
 	if t != tableIdempotencyKeys {
 		a.usedBytes -= ChargedBytes(item.Size)
 	}
-	a.entry.Remove(storeKeyValue(t, item.ETag, item.encodeRecord()))
+	a.entry.DeleteWithValue(storeKeyValue(t, item.ETag, item.encodeRecord()))
 }
 
 // dropItem removes an item and its content. The parts of a file are moved to tableDeletedFiles instead, and
@@ -144,7 +146,7 @@ func (a applier) dropItem(t table, item *Item) {
 	}
 }
 
-func (a applier) dropKey(t table, key string) fsm.Result {
+func (a applier) dropItemByKey(t table, key string) fsm.Result {
 	item, ok := a.getItem(t, key)
 	if !ok {
 		return fsm.Result{Code: fsm.NotFound, Detail: "it is gone already"}
@@ -193,6 +195,7 @@ func (a applier) putPart(part *wire.DataPart) fsm.Result {
 		upload = Item{Key: string(part.GetId()), ETag: seq, Seq: seq}
 	}
 	a.entry.PutPart(upload.Seq, upload.Parts, part.GetData())
+	// EndUnixMs is when the upload expires unless another part arrives.
 	upload.Size, upload.ExpiresAtMs = upload.Size+size, part.GetEndUnixMs()
 	upload.Parts = partCount(upload.Size)
 	a.addItem(tableUploads, &upload)

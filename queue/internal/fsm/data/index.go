@@ -25,11 +25,13 @@ type index struct {
 	pages []page // no page is empty
 }
 
+// page holds records that are adjacent in key order.
 type page struct {
 	data             []byte // length-prefixed records
 	earliestExpiryMs int64  // of the records in data
 }
 
+// expiryOrNever returns the record's expiry time in Unix milliseconds, or neverExpires if it has none.
 func expiryOrNever(r record) int64 {
 	if expiry := r.expiresAtMs(); expiry != 0 {
 		return expiry
@@ -138,8 +140,10 @@ func (idx *index) remove(key string) {
 	switch {
 	case len(p.data) == 0:
 		idx.pages = slices.Delete(idx.pages, i, i+1)
+	// Merge the page into the previous one if both together are small.
 	case i > 0 && len(idx.pages[i-1].data)+len(p.data) < maxPageBytes/2:
 		idx.pages = slices.Replace(idx.pages, i-1, i+1, newPage(slices.Concat(idx.pages[i-1].data, p.data)))
+	// Reallocate a buffer that is mostly unused.
 	case len(p.data)+pageGrowthBytes < cap(p.data)/2:
 		*p = newPage(p.data)
 	case expiry == p.earliestExpiryMs && expiry != neverExpires:

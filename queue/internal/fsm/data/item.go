@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// table identifies a key space. The values are stored, and the first three match wire.DataTable.
+// table identifies a key space. The numbers of the constants are persisted and must not change. The first
+// three equal those of wire.DataTable.
 type table uint8
 
 const (
@@ -16,7 +17,7 @@ const (
 	tableFiles
 	tableUploads         // file uploads in progress, by upload ID
 	tableDeletedFiles    // files whose parts are kept for downloads in progress, by sequence number
-	tableIdempotencyKeys // by digest
+	tableIdempotencyKeys // saved results of writes, by the digest of their idempotency key
 	numTables
 )
 
@@ -26,15 +27,16 @@ const minChargedBytes = 1 << 10
 
 // Item is the in-memory metadata of a value or a file.
 type Item struct {
-	Key         string // see the Key function
+	Key         string // for sets, hashsets and files, the namespace and ID joined by the Key function
 	ETag        uint64 // also identifies the item's record in the store
 	ExpiresAtMs int64  // Unix milliseconds; 0 means never
 	Size        uint64
 	// Seq is the sequence number under which the content is stored. It is 0 if the content is empty or is a
 	// number held in Inline.
 	Seq uint64
-	// Parts is the number of parts in which the content is stored, and Checksum is their CRC-32C. Parts is 0
-	// if the content is a single payload.
+	// Content is stored in one of two ways: whole, with fsm.Entry.PutPayload, or, for an uploaded file, in
+	// parts, with fsm.Entry.PutPart. Parts is the number of parts and Checksum is their CRC-32C. Both are 0
+	// for content that is stored whole.
 	Parts, Checksum uint32
 	// Inline is a short text that is kept in memory. Depending on the table, it is a numeric value, a file's
 	// content type and name, or the request hash and result of a write with an idempotency key.

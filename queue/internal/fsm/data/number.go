@@ -14,7 +14,8 @@ import (
 const (
 	// maxNumberLength is the maximum length in bytes of a value that can be treated as a number.
 	maxNumberLength = 64
-	// A decimal is a 96-bit integer divided by a power of ten, like System.Decimal in .NET.
+	// A decimal is an integer of decimalBits bits divided by a power of ten up to maxDecimalPlaces, like
+	// System.Decimal in .NET.
 	decimalBits      = 96
 	maxDecimalPlaces = 28
 	// maxExponent limits the size of the intermediate values in decimal arithmetic.
@@ -48,6 +49,7 @@ func updateCounter(oldValue string, w *wire.DataWrite) (newValue, errorMessage s
 	case w.GetSubtract() == math.MinInt64:
 		return "", "Integer decrement overflow."
 	}
+	// A write sets either Add or Subtract, and the other is 0.
 	delta := w.GetAdd() - w.GetSubtract()
 	if sum := n + delta; sum > n == (delta > 0) { // no overflow
 		return strconv.FormatInt(sum, 10), ""

@@ -52,7 +52,7 @@ func (s *State) FitsQuota(w *wire.DataWrite, size, maxBytes uint64) bool {
 		return s.usedBytes+ChargedBytes(size) <= maxBytes
 	}
 	_, isDuplicate := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
-	return isDuplicate || s.hasCapacity(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
+	return isDuplicate || s.itemFitsQuota(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
 }
 
 // NextReclaimTime returns the earliest time at which quota will be freed. It returns 0 if unfinished uploads

@@ -26,6 +26,7 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	if t < tableSets || t > tableFiles || w.GetChange() == nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the write names no table or no change"}
 	}
+	// The write's Key is its idempotency key (nil if none), whose Request field is the hash of the request.
 	idempotencyKey := w.GetKey()
 	keyItem, keyExists := a.getItem(tableIdempotencyKeys, string(idempotencyKey.GetDigest()))
 	switch {
@@ -85,7 +86,7 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	switch {
 	case rejection != nil:
 		return *rejection
-	case item != nil && w.GetUpload() == nil && !a.hasCapacity(t, key, item.Size, a.maxBytes):
+	case item != nil && w.GetUpload() == nil && !a.itemFitsQuota(t, key, item.Size, a.maxBytes):
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
@@ -107,6 +108,7 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 func (a applier) prepareItem(
 	t table, w *wire.DataWrite, current *Item,
 ) (item *Item, detail string, rejection *fsm.Result) {
+	// EndUnixMs is the expiry time that the write asks for, or 0.
 	item = &Item{ExpiresAtMs: w.GetEndUnixMs()}
 	if t == tableFiles {
 		item.Inline = w.GetContentType() + "\n" + w.GetName()
@@ -161,9 +163,9 @@ func (a applier) storeContent(t table, w *wire.DataWrite, item *Item) {
 	item.ETag = a.entry.NextSeq()
 }
 
-// hasCapacity reports whether an item of the given size can be stored under key within the quota. A write
+// itemFitsQuota reports whether an item of the given size can be stored under key within the quota. A write
 // that does not increase the usage always fits.
-func (s *State) hasCapacity(t table, key string, size, maxBytes uint64) bool {
+func (s *State) itemFitsQuota(t table, key string, size, maxBytes uint64) bool {
 	freedBytes := uint64(0)
 	// The parts of a replaced file are not freed immediately, because they may have readers.
 	if stored, ok := s.getItem(t, key); ok && stored.Parts == 0 {

@@ -9,10 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// minCorrectionMs is how far in the future a schedule's last due time must be for the schedule to restart at
+// scheduleRestartThresholdMs is how far in the future a schedule's last due time must be for the schedule to restart at
 // the corrected time. After a smaller clock correction the schedule just waits, so that no due time runs
 // twice. cron(8) uses the same threshold.
-const minCorrectionMs = 3 * 60 * 60 * 1000
+const scheduleRestartThresholdMs = 3 * 60 * 60 * 1000
 
 // RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the
 // clock was ahead. Each gets a new, highest position in the schedule order (its Place field), so that the
@@ -25,6 +25,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 		}
 		e.Delete(scheduleKey(schedule))
 		s.lastSchedulePosition++
+		// LastUnixMs is the last due time. The schedule next fires at the first due time after it.
 		schedule.Place, schedule.LastUnixMs = s.lastSchedulePosition, nowMs
 		// Clamp the last due time whose run succeeded (DoneUnixMs), and the time of that success.
 		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(),
@@ -35,7 +36,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 		return
 	}
 	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) })
-	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
+	e.Put([]byte{keyPrefixLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	e.Notify(ChangeEvent{})
 }
 
@@ -44,7 +45,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 func wasSetByFastClock(schedule *wire.JobSchedule, nowMs, oldNowMs int64) bool {
 	lastDueMs := schedule.GetLastUnixMs()
 	if len(schedule.GetLastRun()) > 0 {
-		return lastDueMs-nowMs >= minCorrectionMs
+		return lastDueMs-nowMs >= scheduleRestartThresholdMs
 	}
 	// Before the first run, lastDueMs is either the creation time or a start time that the caller chose (the
 	// schedule's Since option), which must be preserved. The record does not say which. A time that the clock

@@ -43,15 +43,15 @@ const (
 	idempotencyKeyTTLMs = 24 * 60 * 60 * 1000
 )
 
-// Record types, identified by the first byte of the key.
+// The first byte of a record's key identifies its type. Each arrow points to what the record holds.
 const (
-	recordConfig = 'c' // → wire.JobConfigure
-	recordEpoch  = 'e' // → 8 bytes
-	recordJob    = 'j' // followed by the job's name → its Counts
-	recordRun    = 'r' // followed by the run's position → wire.JobRun
+	keyPrefixConfig = 'c' // → wire.JobConfigure
+	keyPrefixEpoch  = 'e' // → 8 bytes: the highest scaler epoch so far
+	keyPrefixJob    = 'j' // followed by the job's name → its Counts
+	keyPrefixRun    = 'r' // followed by the run's position → wire.JobRun
 
-	recordLastPosition = 'p' // → 8 bytes: the highest schedule position so far
-	recordSchedule     = 's' // followed by the schedule's position → wire.JobSchedule
+	keyPrefixLastPosition = 'p' // → 8 bytes: the highest schedule position so far
+	keyPrefixSchedule     = 's' // followed by the schedule's position → wire.JobSchedule
 )
 
 // State holds all jobs, runs and schedules. It must only be read inside raftnode.Node.View.
@@ -165,6 +165,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	}
 	isExternal := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
+		// Runs share the idempotency keys of async calls, under the pseudo function name "job/" + job.
 		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: isExternal,
 			AcceptOptions: raftcmd.AcceptOptions{
 				Key: c.GetIdempotencyKey(), KeyExpiresUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
@@ -207,15 +208,15 @@ func (s *State) nextRunPosition(e *fsm.Entry) uint64 {
 	return e.Index()*maxRunsPerEntry + s.runsInEntry
 }
 
-// acceptEpoch reports whether a scaler's epoch is at least the highest seen so far, and stores it if it is
+// checkAndRecordEpoch reports whether a scaler's epoch is at least the highest seen so far, and stores it if it is
 // higher.
-func (s *State) acceptEpoch(e *fsm.Entry, epoch uint64) bool {
+func (s *State) checkAndRecordEpoch(e *fsm.Entry, epoch uint64) bool {
 	if epoch < s.highestEpoch {
 		return false
 	}
 	if epoch > s.highestEpoch {
 		s.highestEpoch = epoch
-		e.Put([]byte{recordEpoch}, binary.BigEndian.AppendUint64(nil, epoch))
+		e.Put([]byte{keyPrefixEpoch}, binary.BigEndian.AppendUint64(nil, epoch))
 	}
 	return true
 }
@@ -233,7 +234,7 @@ func (s *State) findRun(id []byte) *wire.JobRun {
 }
 
 func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
-	if !s.acceptEpoch(e, c.GetEpoch()) {
+	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}
 	run := s.findRun(c.GetId())
@@ -250,8 +251,10 @@ func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
+// applyReport records what the scaler reports about an active run: its progress, its end, or its return to
+// the queue.
 func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
-	if !s.acceptEpoch(e, c.GetEpoch()) {
+	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}
 	reportedRun := c.GetRun()
@@ -338,7 +341,7 @@ func enqueueCallback(e *fsm.Entry, c *wire.JobCallback) {
 }
 
 func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
-	if !s.acceptEpoch(e, c.GetEpoch()) {
+	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}
 	schedules := c.GetSchedules()
@@ -353,7 +356,7 @@ func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
 		s.replaceConfiguredSchedules(e, schedules)
 	}
 	s.config = c
-	e.Put([]byte{recordConfig}, record)
+	e.Put([]byte{keyPrefixConfig}, record)
 	return fsm.Result{}
 }
 
@@ -404,7 +407,7 @@ func (s *State) CleanupCommand(nowUnixMs int64) []byte {
 			body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&wire.JobChange{
 				Change: &wire.JobChange_Forget{Forget: &wire.JobForget{}},
 			})
-			if err != nil { // the message has no fields
+			if err != nil { // cannot happen, because JobForget has no fields
 				return nil
 			}
 			return body
@@ -492,7 +495,7 @@ func insertRun(list []*wire.JobRun, run *wire.JobRun) []*wire.JobRun {
 }
 
 func runKey(run *wire.JobRun) []byte {
-	return binary.BigEndian.AppendUint64([]byte{recordRun}, run.GetPlace())
+	return binary.BigEndian.AppendUint64([]byte{keyPrefixRun}, run.GetPlace())
 }
 
 // saveRun writes the record of a run.
@@ -510,30 +513,30 @@ func (s *State) saveCounters(e *fsm.Entry, name string) {
 	for _, n := range s.jobs[name].counterFields() {
 		record = binary.BigEndian.AppendUint64(record, *n)
 	}
-	e.Put(append([]byte{recordJob}, name...), record)
+	e.Put(append([]byte{keyPrefixJob}, name...), record)
 }
 
 // Load implements fsm.KindState.
 func (s *State) Load(key, value []byte) error {
 	switch {
-	case len(key) == 1 && key[0] == recordConfig:
+	case len(key) == 1 && key[0] == keyPrefixConfig:
 		s.config = &wire.JobConfigure{}
 		if err := proto.Unmarshal(value, s.config); err != nil {
 			return fmt.Errorf("decoding job configuration: %w", err)
 		}
-	case len(key) == 1 && key[0] == recordEpoch && len(value) == 8:
+	case len(key) == 1 && key[0] == keyPrefixEpoch && len(value) == 8:
 		s.highestEpoch = binary.BigEndian.Uint64(value)
-	case len(key) == 1 && key[0] == recordLastPosition && len(value) == 8:
+	case len(key) == 1 && key[0] == keyPrefixLastPosition && len(value) == 8:
 		s.lastSchedulePosition = binary.BigEndian.Uint64(value)
-	case len(key) == 9 && key[0] == recordSchedule:
+	case len(key) == 9 && key[0] == keyPrefixSchedule:
 		return s.loadSchedule(value)
-	case len(key) > 1 && key[0] == recordJob && len(value)%8 == 0:
+	case len(key) > 1 && key[0] == keyPrefixJob && len(value)%8 == 0:
 		for i, n := range s.getOrCreateJob(string(key[1:])).counterFields() {
 			if len(value) >= 8*(i+1) { // a record written before a counter existed lacks the counter
 				*n = binary.BigEndian.Uint64(value[8*i:])
 			}
 		}
-	case len(key) == 9 && key[0] == recordRun:
+	case len(key) == 9 && key[0] == keyPrefixRun:
 		run := &wire.JobRun{}
 		if err := proto.Unmarshal(value, run); err != nil {
 			return fmt.Errorf("decoding run: %w", err)

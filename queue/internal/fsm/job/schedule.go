@@ -87,6 +87,8 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 	shouldKeep := make(map[*wire.JobSchedule]bool, len(schedules))
 	for _, sched := range schedules {
 		sched.Configured = false
+		// Replaces is the ID of a schedule with the same key whose progress the new one inherits. It is not
+		// stored.
 		predecessor := s.Schedule(sched.GetReplaces())
 		sched.Replaces = nil
 		if predecessor != nil && !bytes.Equal(predecessor.GetKey(), key) {
@@ -146,11 +148,13 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 	s.schedules = append(s.schedules, sched)
 	// Positions are never reused, even after the last schedule is deleted, so a reader that resumes from a
 	// position misses no schedule.
-	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
+	e.Put([]byte{keyPrefixLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	s.saveSchedule(e, sched)
 	e.Notify(ChangeEvent{})
 }
 
+// dropSchedule deletes a schedule that was created through the API. One that comes from the job configuration
+// is reported as unknown.
 func (s *State) dropSchedule(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
 	sched := s.Schedule(c.GetId())
 	if sched == nil || sched.GetConfigured() {
@@ -195,7 +199,7 @@ func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobS
 // fireSchedule submits the run for one due time of a schedule, and atomically records that time so that it
 // cannot fire again.
 func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
-	if !s.acceptEpoch(e, c.GetEpoch()) {
+	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}
 	sched := s.Schedule(c.GetSchedule())
@@ -207,6 +211,8 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 		return fsm.Result{Code: fsm.Conflict, Detail: "this instant was fired before, or a later one"}
 	}
 	previousRun, isPreviousRunUnfinished := sched.GetLastRun(), s.HasUnfinishedRun(sched)
+	// If the previous run is unfinished, the FORBID policy rejects the new run, and REPLACE cancels the
+	// previous one.
 	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_FORBID {
 		return fsm.Result{Code: fsm.Full, Detail: "the run before has not ended"}
 	}
@@ -241,7 +247,7 @@ func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
 }
 
 func scheduleKey(sched *wire.JobSchedule) []byte {
-	return binary.BigEndian.AppendUint64([]byte{recordSchedule}, sched.GetPlace())
+	return binary.BigEndian.AppendUint64([]byte{keyPrefixSchedule}, sched.GetPlace())
 }
 
 func (s *State) saveSchedule(e *fsm.Entry, sched *wire.JobSchedule) {

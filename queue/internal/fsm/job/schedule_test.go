@@ -11,6 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// Policies for a schedule that is due while its previous run is unfinished: reject the new run, or cancel the
+// previous one.
 const (
 	forbid  = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	replace = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
@@ -23,6 +25,7 @@ func newSchedules(ids ...int) (schedules []*wire.JobSchedule) {
 	return schedules
 }
 
+// putChange returns a change that adds the schedules with the given numbers, as an API caller does.
 func putChange(ids ...int) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: newSchedules(ids...)}}}
 }
@@ -43,6 +46,7 @@ func configureChange(epoch uint64, ids ...int) *wire.JobChange {
 	}
 }
 
+// dropChange returns a change that deletes schedule number n.
 func dropChange(n int) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Drop{Drop: &wire.JobDrop{Id: testID(n)}}}
 }

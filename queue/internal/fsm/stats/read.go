@@ -31,8 +31,8 @@ func (s *State) HasFunction(name string) bool { return s.functions[name] != nil 
 // SystemResourceUsage returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
 func (s *State) SystemResourceUsage() *wire.StatsUse { return s.meta.GetOwn() }
 
-// Steps returns a function's totals for each step (time bucket) of range r, which ends at now. An empty name
-// sums all functions. availableSinceMs is the time from which data is available.
+// Steps returns a function's totals for each step (time bucket) of range r, which ends at now, in Unix
+// milliseconds. An empty name sums all functions. availableSinceMs is the time from which data is available.
 func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
 	steps, availableSinceMs = make([]Sums, r.stepCount()), now
 	firstStepMs := r.StartMs(now)
@@ -79,8 +79,9 @@ type SleepSummary struct {
 	// running.
 	ObservedIntervals  [][2]int64
 	AwakeMs, ReplicaMs int64 // time with at least one replica; running time summed over all replicas
-	ReplicaState       *wire.StatsLevel
-	ResourceUsage      *wire.StatsUse // CPU and memory of a replica; nil if unknown
+	// ReplicaState holds the function's current replica count.
+	ReplicaState  *wire.StatsLevel
+	ResourceUsage *wire.StatsUse // CPU and memory of a replica; nil if unknown
 }
 
 // SleepSummaries returns the summary of the named function or, for an empty name, of all existing functions

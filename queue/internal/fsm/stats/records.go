@@ -26,7 +26,7 @@ type recordKey struct {
 	functionID, pageNumber uint32
 }
 
-const keyBytes = 9
+const encodedKeyLength = 9
 
 var errMalformedRecord = errors.New("malformed statistics record")
 
@@ -78,7 +78,7 @@ func (s *State) encodeRecord(key recordKey) (value []byte, exists bool) {
 
 // Load implements fsm.KindState.
 func (s *State) Load(key, value []byte) error {
-	if len(key) != keyBytes {
+	if len(key) != encodedKeyLength {
 		return errMalformedRecord
 	}
 	switch id := binary.BigEndian.Uint32(key[1:]); key[0] {

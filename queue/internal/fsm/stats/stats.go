@@ -23,8 +23,9 @@ import (
 var Kind = fsm.Kind{Number: 2, Name: "stats", Version: 1, New: func() fsm.KindState { return newState() }}
 
 const (
-	// maxSenders is the number of senders whose last sequence number is kept to detect duplicate reports.
-	maxSenders = 512
+	// maxTrackedSenders is the number of senders (the edges and scalers that report) whose last sequence
+	// number is kept to detect duplicate reports.
+	maxTrackedSenders = 512
 	// maxExistenceSpans is the number of intervals of existence that are kept for a function that is repeatedly
 	// deleted and recreated.
 	maxExistenceSpans = 256
@@ -48,7 +49,10 @@ type State struct {
 
 // function holds the statistics of one function.
 type function struct {
+	// StatsFunction is the stored record: the function's name, current replica count (Level), intervals of
+	// existence (Watched) and resource usage (Use).
 	*wire.StatsFunction
+	// id identifies the function in record keys, in place of its name.
 	id    uint32
 	pages [numRanges][]*page // oldest first
 }
@@ -82,11 +86,12 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		s.dropAll()
 		return result
 	}
-	result.IsDuplicate = s.checkAndRecordSequence(&report)
+	result.IsDuplicate = s.isDuplicateElseRecord(&report)
 	if !result.IsDuplicate {
 		now := e.NowUnixMs()
 		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {
+			// Convert the entry's time to the machine's clock by its age on the sender's clock, up to a week.
 			s.applyEntry(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs()))
 			s.shrinkToFit(maxBytes, now)
 		}
@@ -102,9 +107,9 @@ func HasScalerEntries(report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
 
-// checkAndRecordSequence reports whether the report has already been applied. If not, it records the report's
+// isDuplicateElseRecord reports whether the report has already been applied. If not, it records the report's
 // sequence number.
-func (s *State) checkAndRecordSequence(report *wire.StatsReport) bool {
+func (s *State) isDuplicateElseRecord(report *wire.StatsReport) bool {
 	senders := s.meta.GetSenders()
 	i := slices.IndexFunc(senders, func(known *wire.StatsSender) bool { return known.Sender == report.GetSender() })
 	switch {
@@ -112,7 +117,7 @@ func (s *State) checkAndRecordSequence(report *wire.StatsReport) bool {
 		return true
 	case i >= 0:
 		senders = slices.Delete(senders, i, i+1)
-	case len(senders) == maxSenders:
+	case len(senders) == maxTrackedSenders:
 		senders = slices.Delete(senders, 0, 1)
 	}
 	s.meta.Senders = append(senders, &wire.StatsSender{Sender: report.GetSender(), Sequence: report.GetSequence()})
@@ -133,6 +138,7 @@ func (s *State) applyEntry(sender uint64, entry *wire.StatsEntry, atMs int64) {
 	case *wire.StatsEntry_Begins: // the sender's term starts
 		s.beginTerm(sender, event.Begins, atMs)
 	}
+	// The remaining entry types count only if they come from the scaler that holds the current term.
 	if s.meta.Term == nil || sender != s.meta.GetScaler() {
 		return
 	}

@@ -41,6 +41,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 }
 
+// report applies the entries as a new report from the given sender.
 func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
 	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.entryIndex + 1, Entries: entries})
 }

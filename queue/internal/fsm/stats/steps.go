@@ -39,6 +39,8 @@ type step struct {
 	CallSeconds, WakeSeconds float32
 }
 
+// add adds other to s. Counts saturate instead of overflowing, and negative or implausibly large durations
+// are ignored.
 func (s *step) add(other step) {
 	addCount := func(a, b uint32) uint32 { return a + min(b, math.MaxUint32-a) }
 	addSeconds := func(a, b float32) float32 {
@@ -62,7 +64,7 @@ const (
 )
 
 type page struct {
-	number int64 // counted from the Unix epoch
+	number int64 // the page's start time in Unix milliseconds, divided by its duration
 	steps  [stepsPerPage]step
 }
 

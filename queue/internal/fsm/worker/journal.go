@@ -13,23 +13,24 @@ const maxJournalEntries = 8192
 // journal lists the functions that recent commands changed, so that scalers need not read all functions after each
 // registration. It is a cache in memory: no command reads it, and it may differ from node to node.
 type journal struct {
-	revision uint64 // the state's revision before the current command
-	entries  []journalEntry
+	revisionBeforeCommand uint64 // the state's revision when the current command began
+	entries               []journalEntry
 }
 
 type journalEntry struct {
-	revision uint64 // the state's revision before the command that changed the function
-	function string
+	revisionBeforeCommand uint64 // the state's revision when the command that changed the function began
+	function              string
 }
 
 // beginCommand starts a command that is applied at the given revision.
 func (j *journal) beginCommand(revision uint64) {
-	j.revision = revision
+	j.revisionBeforeCommand = revision
 	if len(j.entries) < maxJournalEntries {
 		return
 	}
 	dropCount := len(j.entries) / 2
-	for dropCount < len(j.entries) && j.entries[dropCount].revision == j.entries[dropCount-1].revision {
+	for dropCount < len(j.entries) &&
+		j.entries[dropCount].revisionBeforeCommand == j.entries[dropCount-1].revisionBeforeCommand {
 		dropCount++ // keep or drop the entries of one command together
 	}
 	j.entries = slices.Delete(j.entries, 0, dropCount)
@@ -37,7 +38,7 @@ func (j *journal) beginCommand(revision uint64) {
 
 // add records that the current command changes a function or its workers.
 func (j *journal) add(function string) {
-	j.entries = append(j.entries, journalEntry{j.revision, function})
+	j.entries = append(j.entries, journalEntry{j.revisionBeforeCommand, function})
 }
 
 // changedSince returns the functions that changed after the given revision, or nil if the journal does not
@@ -45,10 +46,10 @@ func (j *journal) add(function string) {
 func (j *journal) changedSince(revision uint64) map[string]bool {
 	changedFunctions, reachedRevision := map[string]bool{}, false
 	for _, entry := range slices.Backward(j.entries) {
-		if reachedRevision && entry.revision != revision {
+		if reachedRevision && entry.revisionBeforeCommand != revision {
 			break
 		}
-		changedFunctions[entry.function], reachedRevision = true, entry.revision == revision
+		changedFunctions[entry.function], reachedRevision = true, entry.revisionBeforeCommand == revision
 	}
 	if !reachedRevision {
 		return nil
@@ -56,12 +57,13 @@ func (j *journal) changedSince(revision uint64) map[string]bool {
 	return changedFunctions
 }
 
-// revision identifies the content of all records. It is the same on every node.
+// revision returns a hash that identifies the content of all records. It is the same on every node. Revisions
+// can be compared only for equality, because they do not increase.
 func (s *State) revision() uint64 { return s.hashSum + 1 }
 
 // Changes returns the functions and workers that have changed since knownRevision, with Partial set, or all
-// records if that revision is too old. Unlike List, it includes functions whose retention after their last
-// worker has expired, because the scaler drops those itself.
+// records if that revision is too old. Unlike List, it includes functions that have been without workers for
+// longer than their retention period, because the scaler drops those itself.
 func (s *State) Changes(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
 	response := &wire.WatchWorkersResponse{Revision: s.revision(), NowUnixMs: nowUnixMs, Partial: true}
 	if knownRevision == s.revision() {

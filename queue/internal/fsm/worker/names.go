@@ -23,8 +23,8 @@ const (
 	// QuotaOwner) may keep this many bytes of records for each allowed name. Most records need about 600
 	// bytes.
 	quotaBytesPerName = 1 << 10
-	// evictionHeadroomBytes is the space that is freed when all records together have reached
-	// maxFunctionBytes.
+	// evictionHeadroomBytes is the space that is freed when all function records together have reached
+	// maxTotalFunctionBytes.
 	evictionHeadroomBytes = 128 << 10
 )
 
@@ -50,6 +50,7 @@ func (s *State) HasFunction(name string) bool { return s.functions[name] != nil 
 
 // HasStoredCalls reports whether unfinished calls or dead letters are stored under a name.
 func HasStoredCalls(m *fsm.Machine, name string) bool {
+	// The zero ID starts the listing at the newest dead letter.
 	deadLetters, _ := m.DeadLettersOf(name, [16]byte{})
 	for range deadLetters {
 		return true
@@ -89,10 +90,12 @@ func QuotaOwner(record *wire.WorkerFunction) string {
 	return "internal"
 }
 
-// usage is the number and total record size of a quota owner's unused names.
-type usage struct{ nameCount, bytes int }
+// unusedNameUsage is the number and total record size of a quota owner's unused names.
+type unusedNameUsage struct{ nameCount, bytes int }
 
-func (u usage) exceeds(maxNames int) bool {
+// exceedsQuota reports whether there are more than maxNames names, or several names whose records take more
+// than quotaBytesPerName for each allowed name. A maxNames of 0 means no limit.
+func (u unusedNameUsage) exceedsQuota(maxNames int) bool {
 	return maxNames > 0 && (u.nameCount > maxNames || u.nameCount > 1 && u.bytes/quotaBytesPerName > maxNames)
 }
 
@@ -102,20 +105,22 @@ func (u usage) exceeds(maxNames int) bool {
 func Evictions(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuota map[string]bool) {
 	s := fsm.StateOf[*State](m)
 	var unusedRecords []*wire.WorkerFunction
-	usageByOwner := map[string]usage{}
+	usageByOwner := map[string]unusedNameUsage{}
 	for _, f := range s.functions {
 		if f.workerCount == 0 {
 			owner := QuotaOwner(f.record)
-			usageByOwner[owner] = usage{usageByOwner[owner].nameCount + 1, usageByOwner[owner].bytes + proto.Size(f.record)}
+			usageByOwner[owner] = unusedNameUsage{
+				usageByOwner[owner].nameCount + 1, usageByOwner[owner].bytes + proto.Size(f.record),
+			}
 			unusedRecords = append(unusedRecords, f.record)
 		}
 	}
-	bytesToFree := 0 // bytes to free, from any owner
-	if s.functionBytes >= maxFunctionBytes {
-		bytesToFree = s.functionBytes - maxFunctionBytes + evictionHeadroomBytes
+	bytesToFree := 0 // how far to shrink the records of all owners together
+	if s.functionBytes >= maxTotalFunctionBytes {
+		bytesToFree = s.functionBytes - maxTotalFunctionBytes + evictionHeadroomBytes
 	} else {
 		unusedRecords = slices.DeleteFunc(unusedRecords, func(r *wire.WorkerFunction) bool {
-			return !usageByOwner[QuotaOwner(r)].exceeds(maxNames)
+			return !usageByOwner[QuotaOwner(r)].exceedsQuota(maxNames)
 		})
 	}
 	// UntilUnixMs is when an unused name expires, so this sorts the names that have been unused the longest
@@ -127,18 +132,18 @@ func Evictions(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuota m
 	for _, evictFromAnyOwner := range []bool{false, true} {
 		unusedRecords = slices.DeleteFunc(unusedRecords, func(r *wire.WorkerFunction) bool {
 			owner, size := QuotaOwner(r), proto.Size(r)
-			shouldEvict := usageByOwner[owner].exceeds(maxNames) || evictFromAnyOwner && bytesToFree > 0
+			shouldEvict := usageByOwner[owner].exceedsQuota(maxNames) || evictFromAnyOwner && bytesToFree > 0
 			if !shouldEvict || HasStoredCalls(m, r.GetName()) {
 				return false
 			}
-			usageByOwner[owner] = usage{usageByOwner[owner].nameCount - 1, usageByOwner[owner].bytes - size}
+			usageByOwner[owner] = unusedNameUsage{usageByOwner[owner].nameCount - 1, usageByOwner[owner].bytes - size}
 			namesToEvict, bytesToFree = append(namesToEvict, r.GetName()), bytesToFree-size
 			return true
 		})
 	}
 	overQuota = map[string]bool{}
 	for owner, u := range usageByOwner {
-		if u.exceeds(maxNames) {
+		if u.exceedsQuota(maxNames) {
 			overQuota[owner] = true
 		}
 	}

@@ -94,7 +94,7 @@ func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 	fx := newFixture(t)
 	for i := range 4 {
 		fx.joinAndLeave(&wire.WorkerFunction{
-			Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4),
+			Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxTotalFunctionBytes/4),
 		})
 	}
 	join := joinCommand("1", &wire.WorkerFunction{Name: "new"})

@@ -27,8 +27,8 @@ var Kind = fsm.Kind{Number: 4, Name: "worker", Version: 1, New: func() fsm.KindS
 // These limits ensure that all records fit in one response to a scaler. They affect the results of commands,
 // so they are part of command version 1.
 const (
-	maxWorkers       = 50_000
-	maxFunctionBytes = 12 << 20
+	maxWorkers            = 50_000
+	maxTotalFunctionBytes = 12 << 20
 )
 
 // Prefixes of record keys.
@@ -49,6 +49,7 @@ type State struct {
 	journal       journal
 }
 
+// function is the state of a function that workers serve.
 type function struct {
 	record      *wire.WorkerFunction
 	workerCount int
@@ -68,6 +69,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 			e.Notify(ChangeEvent{})
 		}
 	}()
+	// Leaves holds the IDs of workers that have disconnected.
 	workersToRemove := slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves())
 	functionRetentionMs, functionsToDelete := c.GetKeepMs(), c.GetForget()
 	for _, id := range workersToRemove {
@@ -80,6 +82,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 			s.journal.add(name)
 		}
 	}
+	// Succeeded names an async call that a worker has completed.
 	switch succeeded := c.GetSucceeded(); {
 	case c.GetJoin() != nil:
 		return s.registerWorker(e, c.GetJoin())
@@ -122,7 +125,7 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name
 	case hasWorkers && !bytes.Equal(f.record.GetFingerprint(), requestedFunction.GetFingerprint()):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION) // differs from the other workers
-	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxFunctionBytes:
+	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxTotalFunctionBytes:
 		return fsm.Result{Code: fsm.Full, Detail: "the queue holds as many workers, or functions of workers, as it can"}
 	}
 	if !hasWorkers {
@@ -274,6 +277,8 @@ func (s *State) List(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersRe
 	var functions []*wire.WorkerFunction
 	for name, f := range s.functions {
 		if f.isExpired(nowUnixMs) {
+			// A function's expiry changes the list without changing a record, so it must change the revision
+			// too.
 			response.Revision += hashRecord([]byte(name))
 		} else {
 			functions = append(functions, f.record)
