@@ -24,8 +24,8 @@ var ErrUnknownCursor = newRouteError(wire.Code_CODE_NOT_FOUND,
 
 // Page selects one page of a list of calls.
 type Page struct {
-	After raftcmd.ID // the cursor; zero for the first page
-	Limit uint32     // 0 selects the default
+	After raftcmd.ID // the cursor: the page starts after this call; zero for the first page
+	Limit uint32     // maximum number of calls; 0 means the default page size, or no limit when cancelling
 }
 
 // CallStore lists and changes the stored calls. CancelWaiting cancels calls that have no attempt in progress.
@@ -48,6 +48,7 @@ var statesByName = map[string][]fsm.State{
 
 func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
 
+// parseSelection returns the calls that the request selects by function and state, and the page of them.
 func (r request) parseSelection() (fsm.Selection, Page, error) {
 	states, isKnownState := statesByName[r.stateParam()]
 	page, err := r.parsePage()
@@ -100,9 +101,10 @@ func (r request) listDeadLetters(ctx context.Context) (any, error) {
 	return toCallSummaries(calls, err)
 }
 
+// deadLetterCount is one element of GET /dead-letters: the number of dead letters of one function.
 type deadLetterCount struct {
-	Function string `json:"Function"`
-	Dead     int    `json:"Dead"`
+	Function    string `json:"Function"`
+	DeadLetters int    `json:"Dead"`
 }
 
 // countDeadLetters lists the functions that have dead letters, including functions that no longer exist.
@@ -118,6 +120,7 @@ func (r request) countDeadLetters(ctx context.Context) (any, error) {
 	return counts, err
 }
 
+// redriveDead puts the dead letter named by the id parameter, or all of the function's, back into the queue.
 func (r request) redriveDead(ctx context.Context) (any, error) {
 	id, err := r.id("id")
 	if err != nil {
@@ -129,6 +132,7 @@ func (r request) redriveDead(ctx context.Context) (any, error) {
 	}{count}, err
 }
 
+// purgeDead deletes the dead letter named by the id parameter, or all of the function's.
 func (r request) purgeDead(ctx context.Context) (any, error) {
 	id, err := r.id("id")
 	if err != nil {
@@ -176,6 +180,8 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 	return raftcmd.ID(id), nil
 }
 
+// toCallSummaries converts the results of a CallStore list method to the results of a route handler. It
+// passes err through.
 func toCallSummaries(calls []*wire.Call, err error) (any, error) {
 	lines := make([]callview.Line, len(calls))
 	for i, c := range calls {

@@ -52,6 +52,8 @@ func (r request) readStats(
 	return query, nil
 }
 
+// period returns the time range that a response covers. dataStartUnixMs is the time within that range from
+// which statistics exist.
 func (q statsQuery) period(dataStartUnixMs int64) stats.Period {
 	return stats.Period{Range: q.timeRange.String(), Now: q.nowUnixMs, Since: dataStartUnixMs}
 }

@@ -1,6 +1,6 @@
 // Package httpapi implements the operator routes that the queue's leader serves itself: lists of calls, dead
 // letters, statistics, the data summary and worker names. An edge authenticates the caller and forwards the
-// HTTP request with the Ask RPC.
+// HTTP request with the Ask RPC, as a wire.AskRequest. The wire.AskResponse holds the HTTP response.
 package httpapi
 
 import (
@@ -54,7 +54,8 @@ type route struct {
 	// handle returns the value to send as JSON. A *routeError is sent as a problem response. Any other error
 	// fails the RPC, so that the edge can try another node.
 	handle func(request, context.Context) (any, error)
-	// responseType is a zero value of the response's type, which the function Surface inspects.
+	// responseType is a zero value of the response's type, from which Surface lists the JSON fields. It is
+	// nil for a route that always fails.
 	responseType any
 }
 
@@ -127,22 +128,23 @@ func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskRespons
 	return w.Response, nil
 }
 
+// dispatch looks up the request in the route table and returns the result of its handler.
 func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
 	path := string(req.GetRoute())
-	route := routes[req.GetMethod()+" "+path].handle
+	handle := routes[req.GetMethod()+" "+path].handle
 	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
 	// Only operators may use these routes. The edge forwards any path below a function name, so an unknown
 	// path there is the caller's mistake and not a route of a newer release.
-	case !req.GetOperator(), route == nil && strings.Contains(path, "{}/"):
+	case !req.GetOperator(), handle == nil && strings.Contains(path, "{}/"):
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
 			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")
-	case route == nil:
+	case handle == nil:
 		return nil, ErrNoRoute
 	case err != nil:
 		return nil, badRequest("The query cannot be read: " + err.Error() + ".")
 	}
-	return route(request{Queue: q, function: string(req.GetFunction()), query: query}, ctx)
+	return handle(request{Queue: q, function: string(req.GetFunction()), query: query}, ctx)
 }
 
 // Recorder is an http.ResponseWriter that records the response in a wire.AskResponse.

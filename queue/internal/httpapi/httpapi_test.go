@@ -34,7 +34,7 @@ func TestServeStatusAndBody(t *testing.T) {
 	for _, c := range []struct {
 		target     string
 		isOperator bool
-		status     uint32
+		wantStatus uint32
 		wantBody   string
 	}{
 		{"GET /history?range=Week", true, 200, `"Step":600000`},
@@ -45,8 +45,8 @@ func TestServeStatusAndBody(t *testing.T) {
 		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Leave id out"},
 	} {
 		got, err := serveRequest(c.target, c.isOperator)
-		if err != nil || got.GetStatus() != c.status || !strings.Contains(string(got.GetBody()), c.wantBody) ||
-			strings.Contains(got.GetHeader()["Content-Type"], "problem") != (c.status != 200) {
+		if err != nil || got.GetStatus() != c.wantStatus || !strings.Contains(string(got.GetBody()), c.wantBody) ||
+			strings.Contains(got.GetHeader()["Content-Type"], "problem") != (c.wantStatus != 200) {
 			t.Errorf("%+v: %v, %v", c, got, err)
 		}
 	}
@@ -58,7 +58,8 @@ func TestServeStatusAndBody(t *testing.T) {
 
 func TestSavingsAddUp(t *testing.T) {
 	const weekMs = 7 * 86400_000
-	// Watched is the interval in which the function existed, and Level its replica settings.
+	// newSummary describes a function that was created createdAfterMs into the second week, and ran the given
+	// number of replicas while it was awake. Its baseline is two replicas that never sleep.
 	newSummary := func(
 		name, namespace string, createdAfterMs, awakeMs, replicas int64, usage *wire.StatsUse,
 	) statsfsm.SleepSummary {

@@ -23,12 +23,13 @@ func (r request) getSavings(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The total parameter asks for the total only, without the breakdown by function and namespace.
 	return computeSavings(query, summaries, systemUsage, !r.query.Has("total")), nil
 }
 
-// computeSavings totals the savings of the functions in summaries. systemUsage is the CPU and memory of
-// SlimFaas itself. All averages are over the time in which any of the functions existed, so that the
-// breakdown adds up to the total.
+// computeSavings totals the savings of the functions in summaries and, if withBreakdown is set, also lists
+// them by function and by namespace. systemUsage is the CPU and memory of SlimFaas itself. All averages are
+// over the time in which any of the functions existed, so that the breakdown adds up to the total.
 func computeSavings(
 	query statsQuery, summaries []statsfsm.SleepSummary, systemUsage *wire.StatsUse, withBreakdown bool,
 ) stats.Savings {
@@ -106,6 +107,8 @@ func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.S
 	return s
 }
 
+// resourcesOf converts stored CPU and memory usage to its API form. Source is empty if usage is nil
+// (unknown).
 func resourcesOf(usage *wire.StatsUse) stats.Resources {
 	r := stats.Resources{Memory: usage.GetBytes().GetValue(), Cores: float64(usage.GetMicrocores().GetValue()) / 1e6}
 	switch {
@@ -117,6 +120,7 @@ func resourcesOf(usage *wire.StatsUse) stats.Resources {
 	return r
 }
 
+// summaryText describes the total savings in one sentence for the user.
 func summaryText(s stats.Savings) string {
 	if s.Total.Seconds == 0 {
 		return "No function has been watched yet."
@@ -147,6 +151,8 @@ func formatResources(memory int64, cores float64) string {
 	return strings.Join(parts, " and ")
 }
 
+// sourceTexts holds, for each value of stats.Resources.Source, the sentence that says where the numbers come
+// from.
 var sourceTexts = map[string]string{
 	stats.SourceMeasured: "The figures come from what replicas really used.",
 	stats.SourceRequests: "The figures come from what replicas request.",

@@ -15,7 +15,7 @@ import (
 // workerName describes a function name that workers have registered. It is one element of GET /workers.
 type workerName struct {
 	Name             string `json:"Name"`
-	QuotaOwner       string `json:"Holder"` // the party whose quota the name counts against
+	QuotaOwner       string `json:"Holder"` // an API key holder, a namespace or all external workers
 	ConnectedWorkers int    `json:"Workers"`
 	// HasStoredCalls is set if unfinished calls or dead letters are stored under the name.
 	HasStoredCalls bool `json:"HasCalls"`
@@ -23,8 +23,8 @@ type workerName struct {
 
 // deleteNamesResponse is the response to DELETE /workers/{name}. It counts the names that were deleted and kept.
 type deleteNamesResponse struct {
-	Forgotten int `json:"Forgotten"`
-	Kept      int `json:"Kept"` // names that match, but have workers or stored calls
+	Deleted int `json:"Forgotten"`
+	Kept    int `json:"Kept"` // names that match, but have workers or stored calls
 }
 
 // findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
@@ -80,6 +80,6 @@ func (r request) deleteWorkerNames(ctx context.Context) (any, error) {
 		}
 	}
 	return deleteNamesResponse{
-		Forgotten: len(toDelete), Kept: len(names) - len(toDelete),
+		Deleted: len(toDelete), Kept: len(names) - len(toDelete),
 	}, r.DeleteWorkerNames(ctx, toDelete)
 }

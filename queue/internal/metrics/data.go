@@ -18,8 +18,8 @@ var (
 	dataIdempotencyKeys = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
 )
 
-// collectData returns the metrics of stored values and files.
-func collectData(m *fsm.Machine) []prometheus.Metric {
+// storedDataMetrics returns the metrics of stored values and files.
+func storedDataMetrics(m *fsm.Machine) []prometheus.Metric {
 	state := fsm.StateOf[*datafsm.State](m)
 	if state == nil {
 		return nil

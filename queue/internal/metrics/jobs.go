@@ -53,34 +53,38 @@ var (
 
 // jobSnapshot is a consistent copy of the jobs' state.
 type jobSnapshot struct {
-	counts    map[string]runCounts
-	schedules []scheduleSnapshot
+	countsByJob map[string]runCounts
+	schedules   []scheduleSnapshot
 }
 
+// runCounts holds the cumulative counters of one job, and how many of its runs are now queued and running.
 type runCounts struct {
 	jobfsm.Counts
 	queued, running int
 }
 
+// scheduleSnapshot is a copy of the state of one schedule. lastSuccessEndUnixMs is when its latest successful
+// run ended, or 0 if there was none. lastSuccessDueUnixMs is the time for which that run was scheduled, or
+// else the time at which the schedule started.
 type scheduleSnapshot struct {
 	job, id                                    string
-	definition                                 []byte // JSON
+	definition                                 []byte // the job.Schedule, encoded as JSON
 	lastSuccessEndUnixMs, lastSuccessDueUnixMs int64
-	isRunning                                  bool
+	isLastRunActive                            bool
 }
 
 // snapshotJobs copies the counters of all jobs and, if withSchedules is set, the state of the schedules.
 func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
-	snapshot.counts = map[string]runCounts{}
+	snapshot.countsByJob = map[string]runCounts{}
 	state := fsm.StateOf[*jobfsm.State](m)
 	if state == nil {
 		return snapshot
 	}
 	for _, jobConfig := range state.Config().GetJobs() {
-		snapshot.counts[jobConfig.GetName()] = runCounts{} // start counters at 0, so that the first increase is visible
+		snapshot.countsByJob[jobConfig.GetName()] = runCounts{} // start counters at 0, so that the first increase is visible
 	}
 	for name, j := range state.Jobs() {
-		snapshot.counts[name] = runCounts{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
+		snapshot.countsByJob[name] = runCounts{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
 	}
 	if !withSchedules {
 		return snapshot
@@ -89,14 +93,16 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
 		snapshot.schedules = append(snapshot.schedules, scheduleSnapshot{
 			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(),
 			lastSuccessEndUnixMs: sched.GetSucceededUnixMs(), lastSuccessDueUnixMs: sched.GetDoneUnixMs(),
-			isRunning: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
+			isLastRunActive: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
 		})
 	}
 	return snapshot
 }
 
+// collect sends the metrics of all jobs and schedules to out. A schedule is overdue from its first due time
+// after the last successful run, unless a run is in progress.
 func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
-	for name, c := range s.counts {
+	for name, c := range s.countsByJob {
 		// Counts.Accepted includes the runs that schedules started, but the metric does not.
 		for d, n := range map[*prometheus.Desc]uint64{
 			runsAccepted: c.Accepted - c.Scheduled, runsStartedBySchedule: c.Scheduled, runsSucceeded: c.Succeeded,
@@ -113,10 +119,10 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 		sched := &s.schedules[i]
 		schedule, err := job.ParseSchedule(sched.definition)
 		if err != nil {
-			continue // it was valid when it was accepted
+			continue // not expected, because the definition was validated before it was stored
 		}
 		overdueSeconds := 0.0
-		if cronSchedule, err := schedule.Check(); err == nil && !sched.isRunning {
+		if cronSchedule, err := schedule.Check(); err == nil && !sched.isLastRunActive {
 			if nextDueAt := cronSchedule.Next(time.UnixMilli(sched.lastSuccessDueUnixMs)); !nextDueAt.IsZero() {
 				overdueSeconds = max(0, now.Sub(nextDueAt).Seconds())
 			}

@@ -20,6 +20,7 @@ type Node interface {
 	// View calls read with the state machine, which does not change meanwhile.
 	View(read func(*fsm.Machine))
 	IsLeader() bool
+	// Leader returns the name of the current leader, or "" if none is known.
 	Leader() string
 	Term() uint64
 	// CommitIndex returns the Raft commit index.
@@ -54,6 +55,7 @@ type Sources struct {
 	}
 	RaftLog   interface{ LogStats() raftnode.LogStats }
 	BusServer interface {
+		// Peers returns the names of the other nodes to which this node's bus server is connected.
 		Peers() []string
 		ClientCount() int
 		SlowConsumerCount() int64
@@ -66,6 +68,7 @@ type Sources struct {
 
 // Table is the function table.
 type Table interface {
+	// Synced reports whether this node has received the complete table.
 	Synced() bool
 	All() []*table.Entry
 }
@@ -85,7 +88,8 @@ func newFunctionDesc(name, help string) *prometheus.Desc {
 
 func newDesc(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, nil, nil) }
 
-// For each function, at slimfaas_queue_applied_index:
+// Metric descriptors. The call metrics of each function satisfy this equation, at the Raft index that
+// slimfaas_queue_applied_index reports:
 // accepted + redriven = succeeded + dead + cancelled + queued + running + waiting.
 var (
 	callsAccepted     = newFunctionDesc("slimfaas_async_accepted_total", "Calls accepted.")
@@ -101,7 +105,7 @@ var (
 	oldestDueCallSeconds = newFunctionDesc("slimfaas_async_oldest_due_seconds",
 		"For how long the oldest call has been due that waits for a try; 0: none waits. Only the node that leads has it.")
 
-	// These names are those of SlimFaas for .NET.
+	// The next four metrics keep the names that they have in SlimFaas for .NET.
 	deadLetters   = newFunctionDesc("slimfaas_dead_letters", "Dead letters that are kept now.")
 	readyItems    = newFunctionDesc("slimfaas_function_queue_ready_items", "Calls that wait for their first try.")
 	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items",
@@ -136,8 +140,9 @@ var (
 	term        = newDesc("slimfaas_queue_term", "Raft term.")
 	commitIndex = newDesc("slimfaas_queue_commit_index",
 		"Raft index a majority has, as far as this node knows.")
-	slotsInUse              = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
-	grantsProposed          = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
+	concurrencySlotsInUse = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
+	// A grant is the Raft command that starts an attempt of a call.
+	pendingGrants           = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
 	attemptsGrantedOnAccept = newDesc("slimfaas_queue_direct_tries_total",
 		"First tries that went with the accept of their call, by this node as leader: "+
 			"those calls took two operations of the log and not three.")
@@ -151,10 +156,10 @@ var (
 	clockWithinTolerance = prometheus.NewDesc("slimfaas_queue_clock_trusted",
 		"1 if this node's clock is close enough to the other nodes' for it to lead.", nil, nil)
 
-	diskUsedRatio = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
-	diskLevel     = newDesc("slimfaas_queue_disk_level",
+	diskUsedRatio     = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
+	diskPressureLevel = newDesc("slimfaas_queue_disk_level",
 		"0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
-	diskReserveBytes  = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
+	diskBallastBytes  = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
 	writeStallSeconds = newDesc("slimfaas_queue_write_hanging_seconds",
 		"How long a write to the data directory has been taking too long; 0: none.")
 	isVoter = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
@@ -172,10 +177,10 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 		callsWaitingForRetry, oldestDueCallSeconds, deadLetters, readyItems,
 		inFlightItems, retryItems,
 		appliedIndex, stateHash, stateBytes, stateFreeBytes, logPayloadBytes, callsInMemory, idempotencyKeys, uploads,
-		uploadBytes, sessions, isLeader, term, commitIndex, slotsInUse, grantsProposed, edgeStreams,
+		uploadBytes, sessions, isLeader, term, commitIndex, concurrencySlotsInUse, pendingGrants, edgeStreams,
 		attemptsGrantedOnAccept, functionTableSynced,
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
-		clockSkew, clockWithinTolerance, diskUsedRatio, diskLevel, diskReserveBytes, writeStallSeconds, isVoter,
+		clockSkew, clockWithinTolerance, diskUsedRatio, diskPressureLevel, diskBallastBytes, writeStallSeconds, isVoter,
 		busPeers, busClients, busSlowConsumers, busOverruns,
 		dataItems, dataBytes, dataUsedBytes, dataIdempotencyKeys,
 	} {
@@ -210,7 +215,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		keyCount = m.IdempotencyKeyCount()
 		uploadCount, uploadSize = m.UploadSizes()
 		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
-		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), collectData(m)
+		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), storedDataMetrics(m)
 		for _, s := range m.Sessions() {
 			if !s.Expired {
 				liveSessions++
@@ -230,6 +235,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		counter(callsSucceeded, f.Succeeded, f.Function)
 		counter(callsDeadLettered, f.Dead, f.Function)
 		counter(callsCancelled, f.Cancelled, f.Function)
+		// A function that has never had a call gets no gauges; see functionsWithoutCalls.
 		if f.Counters == (fsm.Counters{}) {
 			continue
 		}
@@ -269,8 +275,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(isLeader, boolToFloat(nodeIsLeader))
 	gauge(term, float64(c.sources.Node.Term()))
 	gauge(commitIndex, float64(c.sources.Node.CommitIndex()))
-	gauge(slotsInUse, float64(stats.Attempts)) // attempts in progress
-	gauge(grantsProposed, float64(stats.PendingGrants))
+	gauge(concurrencySlotsInUse, float64(stats.Attempts)) // each attempt in progress holds one concurrency slot
+	gauge(pendingGrants, float64(stats.PendingGrants))
 	gauge(edgeStreams, float64(stats.Streams))
 	counter(attemptsGrantedOnAccept, stats.DirectGrants)
 	gauge(functionTableSynced, boolToFloat(c.sources.Table.Synced()))
@@ -280,8 +286,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(clockWithinTolerance, boolToFloat(c.sources.Node.SkewedClocks()[c.sources.Node.Name()] == 0))
 	space, level, ballastBytes := c.sources.Node.DiskStatus()
 	gauge(diskUsedRatio, space.UsedPercent/100)
-	gauge(diskLevel, float64(level))
-	gauge(diskReserveBytes, float64(ballastBytes))
+	gauge(diskPressureLevel, float64(level))
+	gauge(diskBallastBytes, float64(ballastBytes))
 	gauge(writeStallSeconds, c.sources.Node.WriteStallDuration().Seconds())
 	voting, _ := c.sources.Node.VotingStatus()
 	gauge(isVoter, boolToFloat(voting))

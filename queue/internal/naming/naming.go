@@ -33,7 +33,8 @@ const (
 // Kubernetes workload.
 func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
 	name := homeMarkerPrefix
-	// The record has a short name only if a single namespace is watched.
+	// The record's name lacks the namespace, and so differs from its workload (name.namespace), only if a
+	// single namespace is watched.
 	if record.GetName() != record.GetWorkload() {
 		name += record.GetNamespace()
 	}
@@ -45,7 +46,7 @@ func Qualified(storedName string) string {
 	return strings.Replace(storedName, namespaceSeparator, ".", 1)
 }
 
-// workload identifies a Kubernetes workload. An empty namespace is unknown.
+// workload identifies a Kubernetes workload. namespace is empty if it is not known.
 type workload struct{ name, namespace string }
 
 // parseWorkload splits name.namespace. A name may contain dots, but a namespace cannot.
@@ -62,8 +63,8 @@ func (w workload) qualified() string { return w.name + "." + w.namespace }
 // homeNamespace is the namespace that short stored names refer to. It is empty if there is none.
 type homeNamespace string
 
-// encode returns the stored name of a workload.
-func (h homeNamespace) encode(w workload) string {
+// toStoredName returns the stored name of a workload.
+func (h homeNamespace) toStoredName(w workload) string {
 	switch {
 	case w.namespace == string(h):
 		return w.name
@@ -74,8 +75,8 @@ func (h homeNamespace) encode(w workload) string {
 	}
 }
 
-// decode is the inverse of encode.
-func (h homeNamespace) decode(storedName string) workload {
+// toWorkload is the inverse of toStoredName.
+func (h homeNamespace) toWorkload(storedName string) workload {
 	name, namespace, found := strings.Cut(storedName, namespaceSeparator)
 	switch {
 	case found:

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// allNamespaces is the wildcard in the namespace list of a wire.TableDigest.
+// allNamespaces is the entry in a list of watched namespaces that stands for every namespace.
 const allNamespaces = "*"
 
 // Resolver translates between the names in a node's function table and the names under which calls are
@@ -21,21 +21,21 @@ const allNamespaces = "*"
 // stored without a suffix (see the package documentation). Until the home namespace is loaded it translates
 // nothing, and neither does a nil Resolver. It is safe for concurrent use and never blocks.
 type Resolver struct {
-	table  *table.Table
-	digest func() *wire.TableDigest
+	table             *table.Table
+	latestTableDigest func() *wire.TableDigest
 
 	home                  atomic.Pointer[homeNamespace]
 	installNamespace      atomic.Pointer[string]   // the namespace in which SlimFaas is installed; may differ from home
 	lastWatchedNamespaces atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
 	mu                   sync.Mutex
-	workloadsByTableName map[string]string // remembered because a deletion record does not name its workload
+	workloadsByTableName map[string]string // name.namespace by function name, because a deletion record omits it
 }
 
 // NewResolver returns a Resolver for a function table. digest returns the leading scaler's recent summary of
 // the table, which names the watched namespaces, or nil.
 func NewResolver(t *table.Table, digest func() *wire.TableDigest) *Resolver {
-	return &Resolver{table: t, digest: digest, workloadsByTableName: map[string]string{}}
+	return &Resolver{table: t, latestTableDigest: digest, workloadsByTableName: map[string]string{}}
 }
 
 func (r *Resolver) loadedHome() (home homeNamespace, ok bool) {
@@ -56,8 +56,8 @@ func (r *Resolver) HasHomeNamespace() bool {
 }
 
 // LoadHomeNamespace reads the home namespace from the state machine, if it is recorded there and not loaded
-// yet. It is recorded as a marker: a pseudo replica override whose function name is homeMarkerPrefix plus the
-// namespace.
+// yet. The state machine has no field for it, so it is stored among the operators' replica count overrides,
+// as an entry whose function name is homeMarkerPrefix plus the namespace.
 func (r *Resolver) LoadHomeNamespace(m *fsm.Machine) {
 	if r == nil || r.HasHomeNamespace() {
 		return
@@ -78,7 +78,7 @@ func (r *Resolver) SetWatchedNamespaces(namespaces []string) {
 
 // watchedNamespaces returns the watched namespaces, or nil if no scaler has named them yet.
 func (r *Resolver) watchedNamespaces() []string {
-	if namespaces := r.digest().GetNamespaces(); len(namespaces) > 0 {
+	if namespaces := r.latestTableDigest().GetNamespaces(); len(namespaces) > 0 {
 		r.SetWatchedNamespaces(namespaces)
 	}
 	if last := r.lastWatchedNamespaces.Load(); last != nil {
@@ -118,28 +118,29 @@ func (r *Resolver) ApplyTableChange(record *wire.FunctionRecord) []string {
 	return slices.Compact([]string{name, r.StoredName(name, previousWorkload), r.StoredName(name, currentWorkload)})
 }
 
-// StoredName returns the stored name of the function whose record has this name and workload.
+// StoredName returns the stored name of the function whose record has this name and workload. workload is
+// name.namespace on Kubernetes, and empty otherwise.
 func (r *Resolver) StoredName(name, workload string) string {
 	home, ok := r.loadedHome()
 	if !ok || workload == "" {
 		return name
 	}
-	return home.encode(parseWorkload(workload))
+	return home.toStoredName(parseWorkload(workload))
 }
 
-// Lookup returns the function that gets the calls of a stored name.
+// Lookup returns the function table entry of the function that receives the calls stored under storedName.
 func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 	home, ok := r.loadedHome()
 	if !ok {
 		return r.table.Get(storedName)
 	}
-	w := home.decode(storedName)
+	w := home.toWorkload(storedName)
 	qualified := w.qualified()
 	var found *table.Entry
 	for _, name := range []string{w.name, qualified} {
-		// the function table briefly has both names after the watched namespaces change
+		// The function table briefly has both names after the watched namespaces change.
 		e, ok := r.table.Get(name)
-		if ok && e.Record.GetWorkload() == qualified && (found == nil || isNewer(e.Record, found.Record)) {
+		if ok && e.Record.GetWorkload() == qualified && (found == nil || hasNewerVersion(e.Record, found.Record)) {
 			found = e
 		}
 	}
@@ -153,7 +154,7 @@ func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 	return e, true
 }
 
-func isNewer(a, b *wire.FunctionRecord) bool {
+func hasNewerVersion(a, b *wire.FunctionRecord) bool {
 	x, y := a.GetVersion(), b.GetVersion()
 	return cmp.Or(cmp.Compare(x.GetEpoch(), y.GetEpoch()), cmp.Compare(x.GetSeq(), y.GetSeq())) > 0
 }
@@ -169,7 +170,7 @@ func (r *Resolver) PublicName(storedName string) string {
 	if e, ok := r.Lookup(storedName); ok {
 		return e.Record.GetName()
 	}
-	w := home.decode(storedName)
+	w := home.toWorkload(storedName)
 	switch {
 	case (w.namespace == "" || w.namespace == r.soleWatchedNamespace(home)) && !r.isNameInUse(w.name):
 		return w.name
@@ -213,11 +214,11 @@ func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) strin
 		return r.StoredName(publicName, e.Record.GetWorkload())
 	}
 	if strings.Contains(publicName, namespaceSeparator) {
-		return home.encode(home.decode(publicName))
+		return home.toStoredName(home.toWorkload(publicName))
 	}
-	candidates := []string{home.encode(workload{publicName, cmp.Or(r.soleWatchedNamespace(home), string(home))})}
+	candidates := []string{home.toStoredName(workload{publicName, cmp.Or(r.soleWatchedNamespace(home), string(home))})}
 	if w := parseWorkload(publicName); w.namespace != "" || home == "" {
-		candidates = append(candidates, home.encode(w))
+		candidates = append(candidates, home.toStoredName(w))
 	}
 	for _, storedName := range candidates {
 		if m.CountersOf(storedName) != (fsm.Counters{}) {
@@ -227,7 +228,8 @@ func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) strin
 	return candidates[0]
 }
 
-// IsUnwatched reports whether a stored name belongs to a workload whose namespace is not watched, or is unknown.
+// IsUnwatched reports whether a stored name belongs to a Kubernetes workload that is missing from the
+// function table, and whose namespace is either unknown or not watched by the scaler.
 func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	home, ok := r.loadedHome()
 	if !ok {
@@ -238,6 +240,6 @@ func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	if found || watched == nil || fsm.StateOf[*worker.State](m).HasFunction(storedName) {
 		return false
 	}
-	namespace := home.decode(storedName).namespace
+	namespace := home.toWorkload(storedName).namespace
 	return namespace == "" || !slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces)
 }

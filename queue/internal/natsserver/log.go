@@ -12,8 +12,8 @@ import (
 const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. " +
 	"DO NOT USE IN PRODUCTION!"
 
-// slogAdapter forwards the NATS server's log to slog. Its notices are routine, so they are logged at debug
-// level.
+// slogAdapter forwards the NATS server's log to slog. The server's notices are routine, so they are logged at
+// debug level.
 type slogAdapter struct {
 	log     *slog.Logger
 	limiter *obs.LogLimiter

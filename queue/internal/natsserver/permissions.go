@@ -32,7 +32,8 @@ type subjectRule struct {
 	subscribers []Role
 }
 
-// subjectRules lists all allowed traffic on the bus; the server denies everything else.
+// subjectRules lists all allowed traffic on the bus; the server denies everything else. Each rule gives the
+// subject, its publishers and its subscribers. Package wire documents the subjects.
 //
 // Some subjects carry requests. Replies go to the inbox of the requesting role, so each replying role may
 // publish there. Inboxes are allowed per role, because those of individual clients have random names.
@@ -51,13 +52,13 @@ var subjectRules = []subjectRule{
 	{wire.SubjectExplain, []Role{RoleEdge}, []Role{RoleScaler}},
 	{wire.SubjectStatsFlush, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectEdgeHello, []Role{RoleEdge}, []Role{RoleEdge}},
-	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // ends in an edge process's ID
+	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // * is the receiving edge process's ID
 
 	// Replies to SubjectExplain, SubjectEventShare and SubjectAttempts.
 	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
 	// Replies to SubjectDigestRequest.
 	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}},
-	{RoleQueue.Inbox(), nil, []Role{RoleQueue}}, // the queue sends no requests
+	{RoleQueue.Inbox(), nil, []Role{RoleQueue}}, // no publishers: the queue sends no requests, so nobody replies
 }
 
 // permissionsFor derives the permissions of a role from subjectRules.

@@ -15,9 +15,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// When an edge must deliver an event to many replicas, it asks other edges to each deliver a share. It then
-// has an open request to every such edge, and it may handle several events at once. The server silently
-// rejects a client's 65th subscription, so the requests must not need a subscription each.
+// When an edge must deliver an event to many replicas, it asks other edges to each make some of the
+// deliveries (wire.SubjectEventShare). It then has an open request to every such edge, and it may handle
+// several events at once. The server silently rejects subscriptions beyond maxSubscriptions per client, so
+// the requests must not need a subscription each.
 func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	t.Parallel()
 	const requestCount = 100

@@ -24,7 +24,7 @@ import (
 // Fixed settings of the NATS server.
 const (
 	pingInterval       = 5 * time.Second // detects a dead connection in 10 to 15 s instead of minutes
-	maxPingsOut        = 2
+	maxUnansweredPings = 2
 	maxPendingBytes    = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
 	maxClients         = 4096    // edges and scalers, with headroom for reconnects after a fault
 	maxSubscriptions   = 64      // per client: fixed subjects and an inbox
@@ -32,11 +32,14 @@ const (
 	tlsTimeoutSeconds  = 2.0 // for a handshake
 	writeTimeout       = 5 * time.Second
 
+	// In lame duck mode, the graceful shutdown of NATS, a server asks its clients to move to another node.
 	lameDuckGrace    = 100 * time.Millisecond // from the shutdown announcement to the first disconnect
 	lameDuckDuration = 600 * time.Millisecond // time within which all clients are disconnected
 
+	// accountName is the NATS account to which all roles belong.
 	accountName = "slimfaas"
-	routesUser  = "routes"
+	// routesUser is the user name with which the nodes' servers authenticate to each other.
+	routesUser = "routes"
 )
 
 // Config configures the NATS server of one node.
@@ -71,8 +74,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the bus: %w", err)
 	}
+	// The three flags turn off debug logging, tracing, and tracing of the system account.
 	s.SetLoggerV2(slogAdapter{c.Log, &obs.LogLimiter{}}, false, false, false)
-	s.Start() // returns once the listeners' goroutines run; the server owns them until Shutdown
+	s.Start() // does not block; the listeners run until Shutdown
 	deadline := time.Now().Add(10 * time.Second)
 	for !s.ReadyForConnections(100 * time.Millisecond) {
 		if ctx.Err() != nil || time.Now().After(deadline) || !s.Running() {
@@ -113,7 +117,7 @@ func (c Config) serverOptions() (*server.Options, error) {
 		MaxConn:             maxClients,
 		MaxSubs:             maxSubscriptions,
 		PingInterval:        pingInterval,
-		MaxPingsOut:         maxPingsOut,
+		MaxPingsOut:         maxUnansweredPings,
 		AuthTimeout:         authTimeoutSeconds,
 		WriteDeadline:       writeTimeout,
 		LameDuckGracePeriod: lameDuckGrace,
@@ -143,7 +147,7 @@ func (c Config) serverOptions() (*server.Options, error) {
 		NoAdvertise:    true, // clients use only the addresses that they were configured with
 		PoolSize:       1,    // traffic between nodes is low
 		PingInterval:   pingInterval,
-		MaxPingsOut:    maxPingsOut,
+		MaxPingsOut:    maxUnansweredPings,
 		ConnectBackoff: true,
 	}
 	if c.RoutesTLS != nil {

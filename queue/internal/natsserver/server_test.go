@@ -37,6 +37,8 @@ func newKeyring(t *testing.T) keyring {
 	return keys
 }
 
+// connect connects to url as role r. The returned channel receives the connection's asynchronous errors, such
+// as permission violations.
 func (keys keyring) connect(t *testing.T, url string, r Role, extra ...nats.Option) (*nats.Conn, chan error) {
 	t.Helper()
 	errs := make(chan error, 64)
@@ -64,14 +66,15 @@ func startServer(t *testing.T, c Config) *Server {
 	return s
 }
 
+// startCluster starts three servers and waits until each is connected to the other two.
 func startCluster(t *testing.T, keys keyring) []*Server {
 	t.Helper()
-	routes := testkit.FreeAddresses(t, 3)
+	routesAddresses := testkit.FreeAddresses(t, 3)
 	var servers []*Server
 	for i := range 3 {
-		peers := slices.Delete(slices.Clone(routes), i, i+1)
+		peers := slices.Delete(slices.Clone(routesAddresses), i, i+1)
 		servers = append(servers, startServer(t, Config{
-			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routes[i], Peers: peers, RoutesPassword: "secret",
+			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routesAddresses[i], Peers: peers, RoutesPassword: "secret",
 			Keys: keys.publicKeys,
 		}))
 	}

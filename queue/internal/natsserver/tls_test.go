@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// issueCertificate returns TLS files with a certificate for names that ca has signed.
 func issueCertificate(t *testing.T, ca *tlsconf.Authority, names ...string) *tlsconf.Files {
 	t.Helper()
 	dir := t.TempDir()
@@ -53,13 +54,13 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	memberNames := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
 	clientNames := tlsconf.Names("edge", "scaler")
-	routes := testkit.FreeAddresses(t, 5)
+	routesAddresses := testkit.FreeAddresses(t, 5)
 	var log logBuffer
 	startNode := func(i int, name string, files *tlsconf.Files) *Server {
 		t.Helper()
 		s, err := Start(t.Context(), Config{
-			Node: name, ClientAddress: "127.0.0.1:0", RoutesAddress: routes[i],
-			Peers: slices.Delete(slices.Clone(routes), i, i+1), RoutesPassword: "secret",
+			Node: name, ClientAddress: "127.0.0.1:0", RoutesAddress: routesAddresses[i],
+			Peers: slices.Delete(slices.Clone(routesAddresses), i, i+1), RoutesPassword: "secret",
 			Keys: keys.publicKeys, ClientTLS: files.Server(clientNames), RoutesTLS: files.Mesh(memberNames),
 			Log: slog.New(slog.NewTextHandler(&log, nil)),
 		})
@@ -73,7 +74,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	second := startNode(1, "queue-1", issueCertificate(t, ca, "queue-1"))
 	// This node has the password, but not a member's certificate.
 	nonMember := startNode(2, "queue-2", issueCertificate(t, ca, "edge"))
-	otherCA := startNode(3, "queue-3", issueCertificate(t, tlstest.NewAuthority(t), "queue-3"))
+	nodeOfOtherCA := startNode(3, "queue-3", issueCertificate(t, tlstest.NewAuthority(t), "queue-3"))
 	third := startNode(4, "queue-2", issueCertificate(t, ca, "queue-2"))
 	waitForPeers := func(s *Server, peers ...string) {
 		t.Helper()
@@ -82,7 +83,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	waitForPeers(first, "queue-1", "queue-2")
 	waitForPeers(second, "queue-0", "queue-2")
 	waitForPeers(third, "queue-0", "queue-1")
-	for _, s := range []*Server{nonMember, otherCA} {
+	for _, s := range []*Server{nonMember, nodeOfOtherCA} {
 		if got := s.Peers(); len(got) != 0 {
 			t.Errorf("unauthorized node connected to %v", got)
 		}

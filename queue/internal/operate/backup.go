@@ -92,7 +92,7 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 			err = fmt.Errorf("closing the backup: %w", closeErr)
 		}
 		var rpcErr *connect.Error
-		return !errors.As(err, &rpcErr), err // retrying does not fix local errors, such as a full disk
+		return !errors.As(err, &rpcErr), err // done, unless the RPC failed: a retry cannot fix a full disk
 	})
 	if err != nil {
 		return header, errors.Join(err, os.RemoveAll(partialPath))

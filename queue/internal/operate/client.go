@@ -25,7 +25,7 @@ import (
 const (
 	// requestTimeout bounds one status request to one node.
 	requestTimeout = 1500 * time.Millisecond
-	// retryInterval is the pause between two attempts.
+	// retryInterval is the pause between two steps of retryOnLeader.
 	retryInterval = 200 * time.Millisecond
 	dialTimeout   = 500 * time.Millisecond
 )
@@ -41,6 +41,8 @@ type clusterClient struct {
 	endpoints  []string // base URLs; grows as members are discovered
 }
 
+// newClient returns a client for the endpoints in --api, or else for the configured members and the local
+// node.
 func (inv *invocation) newClient() (*clusterClient, error) {
 	token, err := secret.Read(inv.secretsDir, "token-queue")
 	if err != nil {
@@ -235,6 +237,7 @@ func findPermanentError(statuses []nodeStatus) error {
 	return permanentErr
 }
 
+// findMember returns the named member from the leader's membership list, or nil if there is none.
 func findMember(leaderInfo *wire.NodeResponse, name string) *wire.Member {
 	for _, m := range leaderInfo.GetCluster().GetMembers() {
 		if m.GetName() == name {

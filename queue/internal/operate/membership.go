@@ -74,7 +74,7 @@ func (inv *invocation) addMembers(
 ) error {
 	voterCountChecked := false
 	for _, m := range newMembers {
-		progressPrinted := false
+		membershipReported := false
 		err := client.retryOnLeader(ctx, func(
 			ctx context.Context, leader wireconnect.AdminServiceClient, leaderInfo *wire.NodeResponse, _ []nodeStatus,
 		) (bool, error) {
@@ -92,13 +92,15 @@ func (inv *invocation) addMembers(
 				}
 				voterCountChecked = true
 			}
+			// ConfigurationPending means that the latest membership change is not committed yet.
+			// ConfigurationVersion identifies the membership on which a request is based.
 			if existing := findMember(leaderInfo, m.GetName()); existing != nil &&
 				existing.GetRaftAddress() == m.GetRaftAddress() &&
 				!leaderInfo.GetConfigurationPending() {
-				if !progressPrinted {
+				if !membershipReported {
 					inv.printLine("%s is a member, and gets the log", m.GetName())
 				}
-				progressPrinted = true
+				membershipReported = true
 				return true, nil
 			}
 			_, err := leader.AddMember(ctx,
@@ -162,6 +164,7 @@ func runRemove(ctx context.Context, inv *invocation) error {
 }
 
 // removeMembers removes the named members one by one. A leader among them first transfers its leadership.
+// allowEven permits an even number of voters as the result.
 func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient, names []string, allowEven bool) error {
 	voterCountChecked := false
 	for _, name := range names {
@@ -279,6 +282,7 @@ func runReplace(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
+	// The number of voters is even between the two steps, so both are called with allowEven set.
 	if err := inv.addMembers(ctx, client, newMembers, true); err != nil {
 		return err
 	}

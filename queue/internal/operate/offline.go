@@ -37,7 +37,7 @@ and add them under new names (queue add).
 type inspectReport struct {
 	Backup       *backup.Header   `json:"Backup,omitempty"`
 	Directory    *directoryReport `json:"Directory,omitempty"`
-	Installation string           `json:"Installation"` // empty if no ID has been assigned yet
+	Installation string           `json:"Installation"` // ID of the SlimFaas installation; empty if not assigned yet
 	Index        uint64           `json:"Index"`        // last log entry applied to the state
 	Hash         string           `json:"Hash"`         // hash of the state
 	Functions    []functionCounts `json:"Functions"`    // sorted by name
@@ -46,9 +46,9 @@ type inspectReport struct {
 // directoryReport describes the Raft log, snapshots and membership in a data directory.
 type directoryReport struct {
 	Path            string                  `json:"Path"`
-	Node            string                  `json:"Node"`
-	Term            uint64                  `json:"Term"`
-	VotedTerm       uint64                  `json:"VotedTerm"`
+	NodeName        string                  `json:"Node"`
+	CurrentTerm     uint64                  `json:"Term"`
+	LastVoteTerm    uint64                  `json:"VotedTerm"`
 	VotedFor        string                  `json:"VotedFor"`
 	FirstLogIndex   uint64                  `json:"FirstLog"`
 	LastLogIndex    uint64                  `json:"LastLog"`
@@ -73,7 +73,7 @@ type functionCounts struct {
 	Succeeded           uint64 `json:"Succeeded"`
 	FailedPermanently   uint64 `json:"Dead"`
 	Cancelled           uint64 `json:"Cancelled"`
-	IsBalanced          bool   `json:"Conserved"` // the counters add up, so no call was lost
+	CountersAddUp       bool   `json:"Conserved"` // every accepted call is accounted for
 }
 
 func runInspect(_ context.Context, inv *invocation) error {
@@ -132,7 +132,7 @@ func (inv *invocation) inspectDirectory(path string) (report *inspectReport, err
 		}
 		report.Directory = &directoryReport{
 			Problems: problems,
-			Path:     path, Node: inspection.Name, Term: inspection.Term, VotedTerm: inspection.VotedTerm,
+			Path:     path, NodeName: inspection.Name, CurrentTerm: inspection.Term, LastVoteTerm: inspection.VotedTerm,
 			VotedFor: inspection.VotedFor, FirstLogIndex: inspection.FirstLogIndex,
 			LastLogIndex: inspection.LastLogIndex,
 			LastLogTerm:  inspection.LastLogTerm, LogFileBytes: inspection.LogFileBytes,
@@ -178,7 +178,7 @@ func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
 			DelayedOrBackingOff: f.Waiting,
 			Accepted:            f.Accepted,
 			Redriven:            f.Redriven, Succeeded: f.Succeeded, FailedPermanently: f.Dead, Cancelled: f.Cancelled,
-			IsBalanced: f.IsBalanced(),
+			CountersAddUp: f.IsBalanced(),
 		})
 	}
 	return report
@@ -190,12 +190,12 @@ func (inv *invocation) printInspectReport(report *inspectReport) {
 			time.UnixMilli(b.CreatedUnixMs).UTC().Format(time.RFC3339), b.Index, b.Term, b.Size)
 	}
 	if dirReport := report.Directory; dirReport != nil {
-		node := dirReport.Node
+		node := dirReport.NodeName
 		if node == "" {
 			node = "nobody yet"
 		}
 		inv.printLine("%s belongs to %s", dirReport.Path, node)
-		inv.printLine("term %d, voted for %q in term %d", dirReport.Term, dirReport.VotedFor, dirReport.VotedTerm)
+		inv.printLine("term %d, voted for %q in term %d", dirReport.CurrentTerm, dirReport.VotedFor, dirReport.LastVoteTerm)
 		inv.printLine("log %d to %d (last term %d), file of %d bytes",
 			dirReport.FirstLogIndex, dirReport.LastLogIndex, dirReport.LastLogTerm, dirReport.LogFileBytes)
 		inv.printLine("payloads that the state has in the log only: %d bytes", dirReport.LogPayloadBytes)
@@ -223,11 +223,13 @@ func (inv *invocation) printInspectReport(report *inspectReport) {
 	for _, f := range report.Functions {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%v\n", f.Function, f.Queued, f.Running, f.AwaitingCallback,
 			f.DelayedOrBackingOff, f.Accepted,
-			f.Redriven, f.Succeeded, f.FailedPermanently, f.Cancelled, f.IsBalanced)
+			f.Redriven, f.Succeeded, f.FailedPermanently, f.Cancelled, f.CountersAddUp)
 	}
 	_ = t.Flush() // a failed write to the terminal cannot be reported
 }
 
+// runRecover makes this node the only member of its cluster after the majority is lost. The operator must
+// confirm by giving the installation ID.
 func runRecover(_ context.Context, inv *invocation) error {
 	if err := inv.requireNoArgs(); err != nil {
 		return err
@@ -242,9 +244,9 @@ func runRecover(_ context.Context, inv *invocation) error {
 		return errors.New("the directory holds no installation: there is nothing to go on with")
 	}
 	inv.printLine("")
-	node := dirReport.Node
+	node := dirReport.NodeName
 	if node == "" {
-		node = inv.Name // the identity file is lost, so fall back to QUEUE_NAME
+		node = inv.Name // the directory does not record its node's name, so fall back to QUEUE_NAME
 	}
 	inv.printLine("%s becomes the only member, with everything up to entry %d. "+
 		"Lost is what the others had above it; nobody can say how much.", node, report.Index)

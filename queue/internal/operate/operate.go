@@ -34,9 +34,10 @@ func (f Failure) Error() string { return f.Err.Error() }
 // Unwrap returns the underlying error.
 func (f Failure) Unwrap() error { return f.Err }
 
-// ExitStatus implements program.Failure.
+// ExitStatus returns the exit code for the process. It implements program.Failure.
 func (f Failure) ExitStatus() int { return f.Code }
 
+// usagef returns a formatted error with the exit code ExitUsage.
 func usagef(format string, args ...any) error {
 	return Failure{ExitUsage, fmt.Errorf(format, args...)}
 }
@@ -47,9 +48,12 @@ type Settings struct {
 	Name, DataDir, SecretsDir string
 	Members                   []raftnode.Member
 	APIListenAddress          string // listen address of this node's API
-	ParseMember               func(string) (raftnode.Member, error)
-	FormatMembers             func([]raftnode.Member) string
-	Version                   string
+	// ParseMember parses one member in the form NAME=HOST[:RAFT:API:ROUTES], where the last three are ports.
+	ParseMember func(string) (raftnode.Member, error)
+	// FormatMembers formats members as a value for QUEUE_MEMBERS.
+	FormatMembers func([]raftnode.Member) string
+	// Version is the version of this program.
+	Version string
 }
 
 // Streams holds the standard streams of a command.
@@ -71,8 +75,10 @@ type invocation struct {
 	positionalArgs []string
 	log            *slog.Logger
 
+	// The remaining fields hold flag values, which newFlagSet describes. secretsDir and dataDir default to
+	// the values in Settings.
 	apiEndpoints, secretsDir, dataDir, confirmedInstallationID, transferTarget string
-	jsonOutput, force, allowEvenVoters, envOutput, addAsNonVoter               bool
+	jsonOutput, force, allowEvenVoters, printAsEnvValue, addAsNonVoter         bool
 	keepOldData                                                                bool
 	timeout                                                                    time.Duration
 }
@@ -120,13 +126,14 @@ func findCommand(name string) (command, bool) {
 }
 
 // Run runs the subcommand named by args[0] with the remaining arguments.
-func Run(ctx context.Context, args []string, s Settings, t Streams) error {
+func Run(ctx context.Context, args []string, settings Settings, streams Streams) error {
 	command, ok := findCommand(args[0])
 	if !ok {
 		return usagef("%q is no command", args[0])
 	}
 	inv := &invocation{
-		Settings: s, Streams: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Settings: settings, Streams: streams,
+		log: slog.New(slog.NewTextHandler(streams.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	flags := inv.newFlagSet(command)
 	unparsedArgs := args[1:]
@@ -167,7 +174,7 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 		f.BoolVar(&inv.jsonOutput, "json", false, "print JSON")
 	case "members":
 		f.BoolVar(&inv.jsonOutput, "json", false, "print JSON")
-		f.BoolVar(&inv.envOutput, "env", false, "print a value for QUEUE_MEMBERS")
+		f.BoolVar(&inv.printAsEnvValue, "env", false, "print a value for QUEUE_MEMBERS")
 	case "add":
 		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also if an even number of voters is the result")
 		f.BoolVar(&inv.addAsNonVoter, "non-voter", false, "leave them non-voters")
@@ -189,8 +196,8 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 	return f
 }
 
-func defaultTimeout(name string) time.Duration {
-	switch name {
+func defaultTimeout(commandName string) time.Duration {
+	switch commandName {
 	case "status", "members":
 		return 3 * time.Second
 	case "transfer":

@@ -24,7 +24,7 @@ With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
 
 // clusterStatus combines the responses of all nodes. `queue status --json` prints it.
 type clusterStatus struct {
-	Installation     string         `json:"Installation"`
+	InstallationID   string         `json:"Installation"`
 	Leader           string         `json:"Leader"`
 	Term             uint64         `json:"Term"`
 	CommitIndex      uint64         `json:"Commit"`
@@ -34,10 +34,12 @@ type clusterStatus struct {
 
 // memberStatus is one row of the status table.
 type memberStatus struct {
-	Name                 string `json:"Name"`
-	Role                 string `json:"Role"`
-	APIAddress           string `json:"API"`
-	RaftAddress          string `json:"Raft"`
+	Name string `json:"Name"`
+	// Role is "leader", "voter" or "non-voter".
+	Role        string `json:"Role"`
+	APIAddress  string `json:"API"`
+	RaftAddress string `json:"Raft"`
+	// RoutesAddress is where the node's NATS server accepts connections from other nodes.
 	RoutesAddress        string `json:"Routes"`
 	AppliedIndex         uint64 `json:"Applied"`
 	LagEntries           int64  `json:"Lag"`       // log entries behind the cluster's commit index
@@ -46,12 +48,14 @@ type memberStatus struct {
 	DeadLetters          uint64 `json:"Dead"`
 	Version              string `json:"Version"`
 	ClockSkewMs          int64  `json:"ClockSkewMs,omitempty"` // offset from the other nodes; 0 if within tolerance
-	Error                string `json:"Error,omitempty"`
+	// Error says why the node could not be queried.
+	Error string `json:"Error,omitempty"`
 }
 
 // summarizeCluster combines the nodes' responses. It also returns the response that it relied on: the
-// leader's, or else the one with the highest commit index. That response is nil if no node responded.
-// Otherwise an error lists the reasons why the cluster is degraded.
+// leader's, or else the one with the highest commit index. If no node responded, that response is nil and the
+// error says why. Otherwise the summary is valid, and a non-nil error lists the reasons why the cluster is
+// degraded.
 func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse, error) {
 	var summary clusterStatus
 	reference, hasLeader := findLeader(statuses)
@@ -80,7 +84,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		}
 	}
 	cluster := reference.response.GetCluster()
-	summary = clusterStatus{Installation: cluster.GetInstallation(), Term: cluster.GetTerm(),
+	summary = clusterStatus{InstallationID: cluster.GetInstallation(), Term: cluster.GetTerm(),
 		CommitIndex:      cluster.GetCommitIndex(),
 		HasPendingChange: reference.response.GetConfigurationPending(), Nodes: []memberStatus{}}
 	var problems []error
@@ -123,8 +127,8 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 	return summary, reference.response, errors.Join(problems...)
 }
 
-// clockSkewMs returns the skew that the leader reported for member's clock. Leaders of older releases report
-// none, so if it is 0, the function uses the skew that any other node reports.
+// clockSkewMs returns how far member's clock is off, as recorded in member. Leaders of older releases record
+// no skew, so if it is 0, the first nonzero skew that any node reports for that member is returned.
 func clockSkewMs(member *wire.Member, statuses []nodeStatus) (ms int64) {
 	ms = member.GetClockSkewMs()
 	for _, status := range statuses {
@@ -170,7 +174,7 @@ func (inv *invocation) printStatusTable(summary clusterStatus) {
 		leader = "nobody"
 	}
 	inv.printLine("installation %s   leader %s   term %d   committed %d",
-		summary.Installation, leader, summary.Term, summary.CommitIndex)
+		summary.InstallationID, leader, summary.Term, summary.CommitIndex)
 	t := tabwriter.NewWriter(inv.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tROLE\tAPI\tAPPLIED\tLAG\tCONTACT\tUNFINISHED\tDEAD\tVERSION\tSTATE")
 	for _, n := range summary.Nodes {
@@ -215,7 +219,7 @@ func runMembers(ctx context.Context, inv *invocation) error {
 		return statusErr
 	}
 	switch {
-	case inv.envOutput:
+	case inv.printAsEnvValue:
 		var list []raftnode.Member
 		for _, n := range summary.Nodes {
 			list = append(list, raftnode.Member{

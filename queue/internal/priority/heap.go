@@ -61,6 +61,7 @@ func (h *Heap[T]) Pop() T {
 		h.items[i], h.items[child] = h.items[child], h.items[i]
 		i = child
 	}
+	// Release memory when a large heap has become mostly empty.
 	if cap(h.items) > 1024 && len(h.items) < cap(h.items)/4 {
 		h.items = append(make([]T, 0, cap(h.items)/2), h.items...)
 	}

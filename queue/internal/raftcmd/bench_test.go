@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// BenchmarkCodec encodes and decodes the Accept (with a 1 KB payload), Grant and Finish commands of 200
-// calls. For comparison, it does the same with the most similar protobuf messages in shared/wire (ADR 37).
+// BenchmarkCodec encodes and decodes the Accept (with a 1 KB payload), Grant and Finish commands of 200 calls
+// with this package's own encoding. For comparison, it does the same with the most similar protobuf messages
+// in shared/wire, where TryResult corresponds to Finish (ADR 37).
 func BenchmarkCodec(b *testing.B) {
 	const calls = 200
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)
@@ -76,6 +77,7 @@ func BenchmarkCodec(b *testing.B) {
 				}
 				endOffsets[i] = len(entry)
 			}
+			// Compute the checksum twice, as Encode and Decode do.
 			sum, start := crc32.Checksum(entry, castagnoli), 0
 			if sum != crc32.Checksum(entry, castagnoli) {
 				b.Fatal("checksum mismatch")

@@ -20,7 +20,7 @@ const Version = 6
 // all cluster members are known to support this version.
 const VersionWithCaller = 4
 
-// VersionWithKinds is the first version that supports KindCommand.
+// VersionWithKinds is the first version that supports KindCommand, the command for pluggable state machines.
 const VersionWithKinds = 5
 
 // VersionWithRewindClock is the first version that supports RewindClock.
@@ -85,11 +85,11 @@ const (
 	opCollectGarbage
 	opSetInstallation
 
-	// Added in version 2. The extended forms of Accept, Finish and CollectGarbage are used only when one of
-	// their additional fields is set.
+	// Added in version 2. The additional opcodes for Accept, Finish and CollectGarbage are used only for
+	// commands that version 1 cannot express.
 
 	opAcceptWithOptions
-	opFinishExtended
+	opFinishWithResponseOrPostponed
 	opExpire
 	opRedrive
 	opPurge
@@ -103,7 +103,7 @@ const (
 
 	// Added in version 4.
 
-	opAcceptWithCaller // carries acceptFlags that list the optional fields
+	opAcceptWithCaller // also used for External; acceptFlags say which optional fields follow
 
 	// Added in version 5.
 
@@ -129,7 +129,7 @@ func (a Accept) opcode() opcode {
 
 func (f Finish) opcode() opcode {
 	if f.Outcome == OutcomePostponed || len(f.Response) > 0 {
-		return opFinishExtended
+		return opFinishWithResponseOrPostponed
 	}
 	return opFinish
 }
@@ -180,6 +180,8 @@ func AssembleEntry(nowUnixMs int64, commands [][]byte) []byte {
 	for _, c := range commands {
 		size += len(c)
 	}
+	// Reserve the version byte and the checksum. The version starts at 1, and is raised until it covers every
+	// opcode.
 	entry := make([]byte, 5, size)
 	entry[0] = 1
 	entry = binary.BigEndian.AppendUint64(entry, uint64(nowUnixMs))
@@ -211,7 +213,8 @@ func EncodeCommands(commands []Command) ([][]byte, error) {
 	return encoded, nil
 }
 
-// estimateSize returns a size in bytes, including the header, that is enough for c in nearly all cases.
+// estimateSize returns a buffer size in bytes that holds the encoding of c, with its opcode and length, in
+// nearly all cases.
 func estimateSize(c Command) int {
 	const fixedFieldsSize = 96
 	switch c := c.(type) {
@@ -426,13 +429,13 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		c = DropUpload{ID: r.readID(), LastPartIndex: r.readUint()}
 	case opGrant:
 		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxNameBytes), MaxAttempts: r.readUint32()}
-	case opFinish, opFinishExtended:
+	case opFinish, opFinishWithResponseOrPostponed:
 		f := Finish{
 			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(),
 			Error:             r.readString(MaxErrorBytes),
 			NextAttemptUnixMs: r.readInt(),
 		}
-		if op == opFinishExtended && len(r.buf) > 0 {
+		if op == opFinishWithResponseOrPostponed && len(r.buf) > 0 {
 			f.Response, r.buf = r.buf, nil
 		}
 		c = f
@@ -502,6 +505,7 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 // acceptFlags lists the optional fields of an encoded Accept, beyond its ID, function and payload.
 type acceptFlags uint8
 
+// Each flag corresponds to a field of Accept that is set: External, AcceptOptions, Body or Caller.
 const (
 	flagExternal acceptFlags = 1 << iota
 	flagOptions

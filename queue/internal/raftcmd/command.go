@@ -4,6 +4,11 @@
 // The proposer of a command makes all decisions: the command carries the outcome and every timestamp and
 // limit needed to apply it. This package therefore reads no clock, configuration or function settings, and
 // does no I/O.
+//
+// The comments name the results that package fsm returns for a command that it does not carry out: duplicate
+// (already done), conflict (not possible in the current state), stale (the session or attempt has ended) and
+// full (a limit is reached). A session represents one running edge or scaler process, and is live until it is
+// closed or expires.
 package raftcmd
 
 import "fmt"
@@ -33,7 +38,7 @@ type Command interface{ opcode() opcode }
 type Accept struct {
 	ID       ID
 	Function string
-	Payload  []byte // opaque wire.StoredRequest; kept in the store, never in memory
+	Payload  []byte // opaque wire.StoredRequest; the state machine keeps it on disk, not in memory
 	// PayloadOffset is the byte offset of Payload within its entry. It is set by Decode, and is 0 for a
 	// command that was not decoded.
 	PayloadOffset uint32
@@ -66,12 +71,12 @@ type Body struct {
 // fsm.Stale if the session is not live.
 type PutPart struct {
 	ID      ID
-	Session uint64 // owner of the upload, which is dropped when the session ends
+	Session uint64 // ID of the session that uploads; the upload is dropped when the session ends
 	Number  uint32 // zero-based; part 0 starts the upload
 	// MaxBytes and MaxUploads limit the total size and the number of unfinished uploads. A part that would
 	// exceed either is rejected as full. 0 means no limit.
 	MaxBytes, MaxUploads uint64
-	Data                 []byte // kept in the store, never in memory
+	Data                 []byte // the state machine keeps it on disk, not in memory
 }
 
 // DropUpload discards an upload that no Accept has claimed.
@@ -116,7 +121,7 @@ type Grant struct {
 // Outcome is the leader's decision about a finished attempt.
 type Outcome uint8
 
-// Values of Outcome. Only OutcomeReleased undoes the Grant completely.
+// Values of Outcome.
 const (
 	OutcomeSucceeded Outcome = 1 + iota
 	OutcomeRetry             // the call waits until NextAttemptUnixMs
@@ -135,7 +140,8 @@ const (
 // Finish ends the attempt that has the given fencing token. If the token differs, or the call is neither
 // Running nor AwaitingCallback, the command is stale and changes nothing.
 type Finish struct {
-	ID                ID
+	ID ID
+	// Fence is the attempt's fencing token: the log index of its Grant.
 	Fence             uint64
 	Outcome           Outcome
 	Status            uint32 // HTTP status; 0 if there was no response
@@ -166,7 +172,7 @@ type DeadLetterSelector struct {
 	// ID selects a single call. If it is zero, all dead letters are selected, oldest first, subject to the
 	// two limits below.
 	ID             ID
-	MaxFinishOrder uint64 // excludes calls with a higher fsm.Call.FinishOrder
+	MaxFinishOrder uint64 // excludes calls that finished later, by their sequence number fsm.Call.FinishOrder
 	Limit          uint32 // maximum number of calls, to keep the command fast; 0 means no limit
 }
 
@@ -178,7 +184,7 @@ type Cancel struct{ ID ID }
 type OpenSession struct {
 	Name        string
 	Incarnation string // distinguishes restarts of a process that keeps its name
-	Kind        uint8  // wire.SessionKind
+	Kind        uint8  // a wire.SessionKind: the type of process that opens the session
 	Address     string
 }
 
@@ -215,8 +221,8 @@ type Activity struct {
 	AtUnixMs int64
 }
 
-// SetOverride stores a replica count that an operator has set for a function. A negative Replicas removes the
-// override.
+// SetOverride stores a replica count that an operator has set for a function, in place of autoscaling. A
+// negative Replicas removes the override.
 type SetOverride struct {
 	Function    string
 	Replicas    int32
@@ -247,7 +253,7 @@ type SetInstallation struct{ ID string }
 // KindCommand carries a command for a kind, a pluggable state machine (see fsm.Kind). Only the kind's own
 // package decodes Body.
 type KindCommand struct {
-	Kind uint8 // fsm.Kind.Number
+	Kind uint8 // selects the state machine by its fsm.Kind.Number
 	Body []byte
 }
 
