@@ -35,7 +35,7 @@ func (p *peers) runAdmission(ctx context.Context) {
 			nextState, err = adm.NextState(refill)
 		})
 		if err == nil && nextState != state {
-			err = p.node.transitionState(state, nextState)
+			err = p.node.leaveAdmissionState(state, nextState)
 		}
 		if err != nil {
 			p.node.fail(err)
@@ -61,15 +61,17 @@ func (p *peers) runAdmission(ctx context.Context) {
 	}
 }
 
-// transitionState changes the admission state, after writing to disk whatever the new state requires.
-func (n *Node) transitionState(from, to admission.State) error {
-	switch from {
+// leaveAdmissionState does the work that ends the current admission state, and enters the next one. Leaving
+// Empty bootstraps the cluster and always leads to Unconfirmed. Leaving Refilling or NewlyAdded marks the
+// directory as complete on disk and always leads to Admitted. Any other state simply changes to next.
+func (n *Node) leaveAdmissionState(current, next admission.State) error {
+	switch current {
 	case admission.Empty:
 		return n.bootstrapCluster()
 	case admission.Refilling, admission.NewlyAdded:
 		return n.finishRefill()
 	default:
-		n.peers.setAdmissionState(to)
+		n.peers.setAdmissionState(next)
 		return nil
 	}
 }

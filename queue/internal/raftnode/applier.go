@@ -38,11 +38,13 @@ type applier struct {
 	mu       sync.RWMutex // guards machine
 	machine  *fsm.Machine
 
-	failed            atomic.Bool
+	// failed is set after a fatal error. Nothing is applied or snapshotted after that.
+	failed atomic.Bool
+	// listeners are the functions registered with Node.OnChange.
 	listeners         atomic.Pointer[[]func(uint64, []fsm.Change)]
 	appliedIndex      watchedIndex
 	logGrowth         logGrowth
-	membershipVersion atomic.Uint64 // of the last applied membership entry; 0 if none since startup
+	membershipVersion atomic.Uint64 // hash of the last applied membership; 0 if none since startup
 }
 
 var (
@@ -93,6 +95,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	return responses
 }
 
+// applyBatch applies the entries and fills in responses, which has one element for each.
 func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 	a.logGrowth.add(logs)
 	for _, l := range logs {
@@ -129,7 +132,8 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 	return nil
 }
 
-// decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands.
+// decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands, including
+// those of kinds (pluggable state machines).
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
 	if err == nil && entry[0] >= raftcmd.VersionWithKinds {
@@ -151,7 +155,8 @@ func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, [
 	return logs[skipCount:], responses[skipCount:]
 }
 
-// applyAndStore applies the batches to the machine and commits the resulting writes to the store.
+// applyAndStore applies the batches to the machine and commits the resulting writes to the store. All four
+// slices have one element per log entry; it fills in results and changes.
 func (a *applier) applyAndStore(
 	logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change,
 ) (err error) {
@@ -295,6 +300,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	a.mu.Unlock()
 	a.logGrowth.reset()
 	a.membershipVersion.Store(0)
+	// Nil changes tell the listeners that the whole state was replaced.
 	a.notifyListeners(index, nil)
 	a.appliedIndex.advance(index)
 	return nil
@@ -320,12 +326,14 @@ func (w *watchedIndex) advance(index uint64) {
 	w.changed = make(chan struct{})
 }
 
+// get returns the index and a channel that is closed when it next advances.
 func (w *watchedIndex) get() (uint64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.value, w.changed
 }
 
+// wait blocks until the value has reached index or ctx is done.
 func (w *watchedIndex) wait(ctx context.Context, index uint64) error {
 	for {
 		value, changed := w.get()

@@ -159,6 +159,7 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
+// waitForEqualStates waits until all nodes give the same response to the "state" command, and returns it.
 func waitForEqualStates(t *testing.T, nodes []*nodeProcess) (state string) {
 	t.Helper()
 	eventually(t, "equal states", func() bool {
@@ -189,6 +190,7 @@ func cpuTime(t *testing.T, nodes []*nodeProcess) time.Duration {
 	return sum
 }
 
+// memoryUsage returns the process's resident and peak memory, as text for the test log.
 func memoryUsage(t *testing.T, p *nodeProcess) string {
 	t.Helper()
 	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.command.Process.Pid))

@@ -38,17 +38,17 @@ type proposal struct {
 }
 
 type proposalResult struct {
-	results []fsm.Result
-	index   uint64
+	results []fsm.Result // one for each command
+	index   uint64       // index of the log entry that holds the commands
 	err     error
 }
 
 type proposalState uint8
 
 const (
-	proposalQueued    proposalState = iota
-	proposalSubmitted               // passed to Raft; can no longer be withdrawn
-	proposalAbandoned
+	proposalQueued    proposalState = iota // waiting for a worker
+	proposalSubmitted                      // passed to Raft; can no longer be withdrawn
+	proposalAbandoned                      // withdrawn by its caller, or rejected at shutdown
 )
 
 // batcher combines the commands of concurrent Propose calls into log entries. Each of its maxBatchesInFlight
@@ -61,7 +61,7 @@ type batcher struct {
 	queue         []*proposal
 	queuedBytes   int
 	closed        bool
-	inFlightCount int
+	inFlightCount int           // batches passed to Raft and not yet completed
 	idle          chan struct{} // not nil while close waits; closed when nothing is in flight
 
 	raftStopped chan struct{} // closed after Raft has shut down; pending futures will never complete
@@ -144,7 +144,7 @@ func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult
 		return result
 	case <-ctx.Done():
 	}
-	if b.withdraw(p) {
+	if b.tryWithdraw(p) {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return proposalResult{err: ErrBusy}
 		}
@@ -173,9 +173,9 @@ func (b *batcher) enqueue(p *proposal) error {
 	return nil
 }
 
-// withdraw cancels a proposal that no worker has taken yet, and reports whether it succeeded. The emptied
+// tryWithdraw cancels a proposal that no worker has taken yet, and reports whether it succeeded. The emptied
 // proposal stays in the queue until a worker skips it.
-func (b *batcher) withdraw(p *proposal) bool {
+func (b *batcher) tryWithdraw(p *proposal) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p.state != proposalQueued {

@@ -65,13 +65,13 @@ func TestOnlyWaitingProposalCanBeWithdrawn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !b.withdraw(first) {
+	if !b.tryWithdraw(first) {
 		t.Fatal("a waiting proposal could not be withdrawn")
 	}
 	if batch := b.takeBatch(); len(batch) != 1 || batch[0] != second {
 		t.Fatalf("took %v", batch)
 	}
-	if b.withdraw(second) {
+	if b.tryWithdraw(second) {
 		t.Fatal("a submitted proposal was withdrawn, and would be reported as not submitted")
 	}
 }

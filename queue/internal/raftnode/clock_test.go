@@ -14,6 +14,7 @@ import (
 
 const day = 24 * time.Hour
 
+// voterReadings returns the clock readings of voters named "a", "b" and so on, with the given offsets.
 func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	for i, offset := range offsets {
 		readings = append(readings, clockReading{name: string(rune('a' + i)), isVoter: true, offset: offset})
@@ -91,7 +92,7 @@ func TestPeerWithoutReportedTimeHasZeroOffset(t *testing.T) {
 // clockCluster is a cluster whose wall clocks a test can set.
 type clockCluster struct {
 	*cluster
-	offsets []atomic.Int64
+	offsets []atomic.Int64 // how far each node's clock is ahead of the real time, as a time.Duration
 }
 
 func newClockCluster(t *testing.T, offsets ...time.Duration) *clockCluster {
@@ -106,7 +107,7 @@ func newClockCluster(t *testing.T, offsets ...time.Duration) *clockCluster {
 	return c
 }
 
-func (c *clockCluster) setClock(i int, offset time.Duration) { c.offsets[i].Store(int64(offset)) }
+func (c *clockCluster) setClockOffset(i int, offset time.Duration) { c.offsets[i].Store(int64(offset)) }
 
 // proposeAndCheckClockOffset proposes a call, and checks that its enqueue time is want ahead of the real
 // time.
@@ -141,8 +142,8 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 	for i, jump := range []time.Duration{30 * day, -day} {
 		oldLeader := c.waitForLeader()
 		n := c.nodes[oldLeader]
-		eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().successors) == 2 })
-		c.setClock(oldLeader, jump)
+		eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().eligibleSuccessors) == 2 })
+		c.setClockOffset(oldLeader, jump)
 		if err := n.ReadBarrier(t.Context()); err == nil {
 			t.Errorf("a read passed after a jump of %s", jump)
 		}
@@ -160,7 +161,7 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 		if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), n.Name()); err == nil {
 			t.Error("the leadership was transferred to the skewed node")
 		}
-		c.setClock(oldLeader, 0)
+		c.setClockOffset(oldLeader, 0)
 		for _, other := range c.nodes {
 			eventually(t, "the end of the report", func() bool { return len(other.SkewedClocks()) == 0 })
 		}
@@ -199,7 +200,7 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 		c := newClockCluster(t, make([]time.Duration, size)...)
 		for id, offset := range []time.Duration{0, 30 * day, 0} {
 			for i := range size {
-				c.setClock(i, offset)
+				c.setClockOffset(i, offset)
 			}
 			c.proposeAndCheckClockOffset(uint64(id), offset)
 		}

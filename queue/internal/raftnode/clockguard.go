@@ -25,9 +25,9 @@ const (
 	clockCheckInterval = time.Second
 	// clockRetryInterval is the pause before a leader that may not serve compares the clocks again.
 	clockRetryInterval = 100 * time.Millisecond
-	// tieBreakTimeout applies when no majority agrees on the time, and the tie-break in findSkewedClocks
-	// prefers another node's clock. The leader tries for this long to transfer the leadership, and then
-	// serves anyway.
+	// tieBreakTimeout applies when no majority agrees on the time, and the tie-break (the largest group of
+	// clocks that agree wins, then the earliest clock) prefers another node's clock. The leader tries for
+	// this long to transfer the leadership, and then serves anyway.
 	tieBreakTimeout = 5 * time.Second
 )
 
@@ -68,7 +68,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			time.Since(startedAt) > tieBreakTimeout
 		switch {
 		case !lease.allowsLeader(verdict, n.config.Name):
-			if attempt == 0 || !verdict.hasQuorumOfSamples || len(verdict.successors) == 0 {
+			if attempt == 0 || !verdict.hasQuorumOfSamples || len(verdict.eligibleSuccessors) == 0 {
 				continue
 			}
 			if !warned {
@@ -76,7 +76,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 					"skew", verdict.skewed[n.config.Name].Round(time.Second).String())
 				warned = true
 			}
-			n.transferToOneOf(ctx, verdict.successors)
+			n.transferToOneOf(ctx, verdict.eligibleSuccessors)
 		case n.needsRewind(lease.grantedAtWall):
 			n.rewindStateClock(ctx, lease.grantedAtWall)
 		default:
@@ -100,8 +100,9 @@ func (n *Node) transferToOneOf(ctx context.Context, successors []string) {
 	}
 }
 
-// monitorClockLease returns when ctx ends or the lease has to be acquired again.
-func (n *Node) monitorClockLease(ctx context.Context, lease clockLease) {
+// waitUntilClockLeaseEnds blocks until ctx ends or the lease has to be acquired again: the wall clock has
+// jumped, is no longer trusted, or is behind the state's clock.
+func (n *Node) waitUntilClockLeaseEnds(ctx context.Context, lease clockLease) {
 	tick := notify.NewTicker(clockCheckInterval)
 	defer tick.Stop()
 	for {
@@ -153,13 +154,13 @@ func (n *Node) rewindStateClock(ctx context.Context, wallNow time.Time) {
 // leaderTime returns the time for a log entry or a read. It returns false if this node does not serve as the leader.
 // If the clock has jumped, it also stops the leader's duties until the clock is trusted again.
 func (n *Node) leaderTime() (time.Time, bool) {
-	term, _ := n.leadership.currentTerm()
-	if term == nil || term.ctx.Err() != nil {
+	period, _ := n.leadership.currentPeriod()
+	if period == nil || period.ctx.Err() != nil {
 		return time.Time{}, false
 	}
 	wallNow := n.config.Clock()
-	if !term.clockLease.isValidAt(wallNow) {
-		term.cancel()
+	if !period.clockLease.isValidAt(wallNow) {
+		period.cancel()
 		return time.Time{}, false
 	}
 	return wallNow, true
@@ -168,14 +169,14 @@ func (n *Node) leaderTime() (time.Time, bool) {
 // awaitServing waits until a node that was just elected serves as the leader. It fails if the clock was in
 // doubt meanwhile, because the caller's commands may carry wrong times; the client then retries its request.
 func (n *Node) awaitServing(ctx context.Context) error {
-	termBeforeWait, _ := n.leadership.currentTerm()
-	term, err := n.awaitLeaderTerm(ctx)
+	periodBeforeWait, _ := n.leadership.currentPeriod()
+	period, err := n.awaitServingPeriod(ctx)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return ErrBusy
 	case err != nil:
 		return err
-	case term != termBeforeWait && term.clockLease.clockWasInDoubt:
+	case period != periodBeforeWait && period.clockLease.clockWasInDoubt:
 		return ErrNotLeader{}
 	}
 	return nil

@@ -16,6 +16,7 @@ type clockReading struct {
 	offset  time.Duration // how far the member's clock is ahead of this node's
 }
 
+// clocksAgree reports whether two offsets from the same clock differ by at most clockTolerance.
 func clocksAgree(a, b time.Duration) bool { return (a - b).Abs() <= clockTolerance }
 
 // findSkewedClocks returns the members whose clocks are not trusted, each with its distance from a trusted

@@ -23,6 +23,8 @@ type cluster struct {
 	nodes   []*Node // nil while the node is down
 }
 
+// newCluster starts a cluster of size nodes. adjustConfig, if not nil, may change the configuration of each
+// node.
 func newCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*Node, size)}
@@ -161,6 +163,7 @@ func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	return results
 }
 
+// isNotSubmitted reports whether err guarantees that the proposal never reached Raft.
 func isNotSubmitted(err error) bool {
 	var notLeader ErrNotLeader
 	return errors.As(err, &notLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrStopped)

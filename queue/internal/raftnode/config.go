@@ -18,6 +18,7 @@ import (
 
 // Config configures a Node.
 type Config struct {
+	// Name is this node's unique name in the cluster, and its Raft server ID.
 	Name string
 	// Members is the initial membership, including this node. It must be the same on every node. After the
 	// first start, the log determines the membership and this list only supplies addresses.
@@ -69,7 +70,8 @@ type Config struct {
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
 	wrapLogFile func(logstore.File) logstore.File
-	// Tests set this to override membershipResyncInterval.
+	// membershipResyncInterval is the longest time between two checks for membership changes. Tests set it to
+	// override the constant of the same name.
 	membershipResyncInterval time.Duration
 }
 

@@ -22,9 +22,10 @@ type writeHistory struct {
 	acknowledgedIDs, rejectedIDs, unknownOutcomeIDs []uint64
 	lastAcknowledgedAt                              time.Time
 	longestGapBetweenAcks                           time.Duration
-	staleReads                                      []string
+	staleReads                                      []string // describes each read that missed an acknowledged write
 }
 
+// record files the write with this ID under its outcome. resp is the node's response to the control command.
 func (history *writeHistory) record(id uint64, resp string) {
 	history.mu.Lock()
 	defer history.mu.Unlock()
@@ -230,7 +231,7 @@ func sendSignal(t *testing.T, p *nodeProcess, s syscall.Signal) {
 	}
 }
 
-func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes []*nodeProcess) {
+func startProcesses(t *testing.T, size int, adjustConfig func(*processConfig)) (nodes []*nodeProcess) {
 	t.Helper()
 	dir := t.TempDir()
 	var members []Member
@@ -244,8 +245,8 @@ func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes 
 		p := &nodeProcess{t: t, config: processConfig{
 			Name: m.Name, Members: members, Dir: filepath.Join(dir, m.Name), ControlAddress: controlAddresses[i],
 		}}
-		if mutate != nil {
-			mutate(&p.config)
+		if adjustConfig != nil {
+			adjustConfig(&p.config)
 		}
 		p.start()
 		t.Cleanup(p.kill)

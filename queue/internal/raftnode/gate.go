@@ -54,6 +54,7 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 	switch req := message.(type) {
 	case *raft.RequestVoteRequest:
 		if errors.Is(err, admission.ErrNoVote) {
+			// The zero value of Granted denies the vote.
 			return &raft.RequestVoteResponse{RPCHeader: g.rpcHeader()}, nil
 		}
 	case *raft.RequestPreVoteRequest:
@@ -104,6 +105,7 @@ func (g *admissionGate) recordRejectedLeader(req *raft.AppendEntriesRequest) {
 	g.node.peers.recheckMembership.Send()
 }
 
+// rpcHeader returns the header for a Raft message that this node builds itself, bypassing the library.
 func (g *admissionGate) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.node.network.LocalAddr()),

@@ -13,8 +13,8 @@ import (
 
 const (
 	diskCheckInterval = time.Second
-	// A warning is logged if tooManyElections or more take place within electionWindow.
-	electionWindow, tooManyElections = time.Minute, 5
+	// A warning is logged if tooManyElections or more take place within electionCountWindow.
+	electionCountWindow, tooManyElections = time.Minute, 5
 )
 
 // watchWrites isolates the node while a disk write is stalled: it neither sends nor accepts Raft messages, as
@@ -77,7 +77,7 @@ func (n *Node) watchDisk() {
 // watchElections warns about frequent elections. A leader steps down when it has no contact with a majority
 // for ElectionTimeout, which happens even with all nodes up if they are starved of CPU.
 func (n *Node) watchElections() {
-	tick := time.NewTicker(electionWindow)
+	tick := time.NewTicker(electionCountWindow)
 	defer tick.Stop()
 	for previousTerm := n.raft.CurrentTerm(); ; {
 		select {
@@ -89,7 +89,8 @@ func (n *Node) watchElections() {
 		if elections := term - previousTerm; elections >= tooManyElections {
 			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, "+
 				"or raise QUEUE_ELECTION_TIMEOUT",
-				"elections", elections, "within", electionWindow.String(), "election_timeout", n.config.ElectionTimeout.String())
+				"elections", elections, "within", electionCountWindow.String(),
+				"election_timeout", n.config.ElectionTimeout.String())
 		}
 		previousTerm = term
 	}

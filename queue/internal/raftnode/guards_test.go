@@ -166,6 +166,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	}
 }
 
+// replaceFile overwrites path with the contents of the file source.
 func replaceFile(t *testing.T, path, source string) {
 	t.Helper()
 	raw, err := os.ReadFile(source)
@@ -254,7 +255,7 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 			dir := copyDir(t, intactDir)
 			name := flipBits(t, dir, random)
 			t.Run(fmt.Sprintf("%d in %s (seed %d)", i, name, seed), func(t *testing.T) {
-				t.Parallel() // each waits for an election most of its time
+				t.Parallel() // each subtest spends most of its time waiting for an election
 				got, stderr := startAndReadHash(t, processConfig{Name: c.configs[0].Name, Members: c.configs[0].Members, Dir: dir})
 				switch {
 				case got == "":

@@ -30,6 +30,7 @@ type slogSink struct {
 	limiter obs.LogLimiter
 }
 
+// Accept implements hclog.SinkAdapter.
 func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...any) {
 	slogLevel := slog.LevelDebug
 	switch level {

@@ -81,6 +81,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	if err != nil {
 		return withRejoinAdvice(fmt.Errorf("reading the raft log: %w", err))
 	}
+	// Raft's saved term may be newer than that of its last entry.
 	if currentTerm, err := n.checksummedLog.GetUint64(keyCurrentTerm); err == nil {
 		term = max(term, currentTerm)
 	}

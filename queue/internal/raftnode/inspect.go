@@ -23,18 +23,21 @@ import (
 type Report struct {
 	// Name is the name of the node that owns the directory. It is empty if the directory has no identity
 	// file.
-	Name                                     string
-	Term                                     uint64
+	Name string
+	// Term is the latest Raft term that the node has seen.
+	Term uint64
+	// VotedTerm is the term of the node's last vote, and VotedFor the name (or else the address) of the
+	// candidate.
 	VotedTerm                                uint64
 	VotedFor                                 string
 	FirstLogIndex, LastLogIndex, LastLogTerm uint64 // 0 if the log is empty
-	// total size of the log's files
+	// LogFileBytes is the total size of the log's files.
 	LogFileBytes int64
-	// total size of the payloads stored only in the log
+	// LogPayloadBytes is the total size of the call payloads that are stored only in the log.
 	LogPayloadBytes int64
-	// the latest snapshot, if any
+	// Snapshots holds the latest snapshot, if there is one.
 	Snapshots []SnapshotInfo
-	// the latest membership, committed or not
+	// Members is the latest membership, committed or not.
 	Members []Member
 	// MembersIndex is the index of the log entry that set Members.
 	MembersIndex uint64

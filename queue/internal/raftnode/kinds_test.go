@@ -22,6 +22,7 @@ var noteKind = fsm.Kind{
 
 func init() { kinds = append(kinds, noteKind) }
 
+// notebook is the state machine of noteKind. It holds the notes by name.
 type notebook struct{ notes map[string]note }
 
 type note struct {
@@ -122,7 +123,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	}
 	checkNotes := func(stage string) {
 		t.Helper()
-		c.waitForEqualStates() // equal hashes of all nodes
+		c.waitForEqualStates() // compares the state hashes of all nodes
 		for i, n := range c.nodes {
 			if n == nil {
 				continue

@@ -8,11 +8,11 @@ import "sync"
 // log. If the channel fills up while the disk stalls, the heartbeats block on it, and the followers elect a new leader.
 // So only one check is under way at a time, and all readers who arrive meanwhile share the next one.
 type sharedLeaderChecks struct {
-	verify func() error
+	verify func() error // calls VerifyLeader and waits for its result
 
 	mu      sync.Mutex   // guards the fields below
 	next    *leaderCheck // not started yet; nil if no reader is waiting
-	running bool
+	running bool         // a goroutine is executing run
 }
 
 // leaderCheck is one call of VerifyLeader.

@@ -37,7 +37,7 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 			t.Errorf("the checks ended with %v and %v", first.err, second.err)
 		}
 		synctest.Wait()
-		last := checks.joinNextCheck() // after a time without readers
+		last := checks.joinNextCheck() // a reader that arrives after all earlier checks have finished
 		results <- nil
 		<-last.done
 	})

@@ -19,20 +19,25 @@ const barrierRetryInterval = 20 * time.Millisecond
 type leadership struct {
 	node *Node
 
-	mu           sync.Mutex // guards the fields below
-	duties       []func(context.Context)
-	cancelTerm   context.CancelFunc // cancels the current term; may be nil
-	prevTermDone chan struct{}      // closed when the last term's duties have returned
-	closed       bool
-	term         *leaderTerm   // nil unless the node is serving as leader
-	termChanged  chan struct{} // closed and replaced when term changes
+	mu     sync.Mutex // guards the fields below
+	duties []func(context.Context)
+	// cancelRaftTerm ends this node's leadership in the current Raft term. It is nil while the node does not
+	// lead.
+	cancelRaftTerm context.CancelFunc
+	// latestRaftTermDone is closed once the duties of the latest Raft term that this node won have returned.
+	// That term may still be running.
+	latestRaftTermDone chan struct{}
+	closed             bool
+	period             *servingPeriod // nil unless the node is serving as leader
+	periodChanged      chan struct{}  // closed and replaced when period changes
 }
 
-// leaderTerm is a period in which this node serves as leader. When the wall clock jumps, the leader has to
-// compare it with the other nodes' clocks again, and then starts a new leaderTerm within the same Raft term.
-type leaderTerm struct {
+// servingPeriod is a period in which this node serves as leader. When the wall clock jumps, the leader has to
+// compare it with the other nodes' clocks again, and then starts a new servingPeriod within the same Raft
+// term.
+type servingPeriod struct {
 	raftTerm      uint64
-	ctx           context.Context
+	ctx           context.Context // done when the period ends
 	cancel        context.CancelFunc
 	clockLease    clockLease
 	runningDuties sync.WaitGroup
@@ -41,15 +46,15 @@ type leaderTerm struct {
 func newLeadership(n *Node) *leadership {
 	alreadyDone := make(chan struct{})
 	close(alreadyDone)
-	return &leadership{node: n, prevTermDone: alreadyDone, termChanged: make(chan struct{})}
+	return &leadership{node: n, latestRaftTermDone: alreadyDone, periodChanged: make(chan struct{})}
 }
 
 func (l *leadership) addDuty(duty func(context.Context)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.duties = append(l.duties, duty)
-	if t := l.term; t != nil {
-		t.runningDuties.Go(func() { duty(t.ctx) })
+	if period := l.period; period != nil {
+		period.runningDuties.Go(func() { duty(period.ctx) })
 	}
 }
 
@@ -66,7 +71,7 @@ func (l *leadership) run(leaderCh <-chan bool) {
 		case <-l.node.lifetime.Done():
 			l.close()
 			l.mu.Lock()
-			lastTermDone := l.prevTermDone
+			lastTermDone := l.latestRaftTermDone
 			l.mu.Unlock()
 			<-lastTermDone
 			return
@@ -85,9 +90,9 @@ func (l *leadership) close() {
 func (l *leadership) stopLeading() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.cancelTerm != nil {
-		l.cancelTerm()
-		l.cancelTerm = nil
+	if l.cancelRaftTerm != nil {
+		l.cancelRaftTerm()
+		l.cancelRaftTerm = nil
 	}
 }
 
@@ -98,20 +103,20 @@ func (l *leadership) startLeading() {
 		return
 	}
 	ctx, cancel := context.WithCancel(l.node.lifetime)
-	l.cancelTerm = cancel
-	prevDone, done := l.prevTermDone, make(chan struct{})
-	l.prevTermDone = done
+	l.cancelRaftTerm = cancel
+	prevDone, done := l.latestRaftTermDone, make(chan struct{})
+	l.latestRaftTermDone = done
 	l.node.background.Go(func() {
 		defer close(done)
 		defer cancel()
 		<-prevDone
-		l.serveTerm(ctx)
+		l.serveRaftTerm(ctx)
 	})
 }
 
-// serveTerm serves one Raft term, from the initial barrier until the last duty returns.
-func (l *leadership) serveTerm(ctx context.Context) {
-	defer l.setTerm(nil) // wakes requests in awaitLeaderTerm, even if this node never began to serve
+// serveRaftTerm serves one Raft term, from the initial barrier until the last duty returns.
+func (l *leadership) serveRaftTerm(ctx context.Context) {
+	defer l.setPeriod(nil) // wakes requests in awaitServingPeriod, even if this node never began to serve
 	for restarted := false; ; restarted = true {
 		raftTerm, ok := l.awaitBarrier(ctx)
 		if !ok {
@@ -129,42 +134,46 @@ func (l *leadership) serveTerm(ctx context.Context) {
 // runDuties runs the leader's duties until ctx is done, or the clock lease (the permission to use this node's
 // wall clock) is no longer valid.
 func (l *leadership) runDuties(ctx context.Context, raftTerm uint64, lease clockLease) {
-	t := &leaderTerm{raftTerm: raftTerm, clockLease: lease}
-	t.ctx, t.cancel = context.WithCancel(ctx)
-	l.setTerm(t)
+	period := &servingPeriod{raftTerm: raftTerm, clockLease: lease}
+	period.ctx, period.cancel = context.WithCancel(ctx)
+	l.setPeriod(period)
 	l.node.log.Info("became leader", "term", raftTerm)
-	l.node.monitorClockLease(t.ctx, lease)
-	t.cancel()
+	l.node.waitUntilClockLeaseEnds(period.ctx, lease)
+	period.cancel()
 	if ctx.Err() == nil {
 		l.node.log.Warn("clock change detected; comparing clocks before resuming as leader", "term", raftTerm)
 	}
-	l.setTerm(nil)
-	t.runningDuties.Wait()
+	l.setPeriod(nil)
+	period.runningDuties.Wait()
 	l.node.log.Info("no longer leader", "term", raftTerm)
 }
 
-// setTerm publishes the current term and, unless t is nil, starts the duties.
-func (l *leadership) setTerm(t *leaderTerm) {
+// setPeriod publishes the current serving period and starts its duties. A nil period means that the node does
+// not serve.
+func (l *leadership) setPeriod(period *servingPeriod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.term = t
-	close(l.termChanged)
-	l.termChanged = make(chan struct{})
-	if t != nil {
+	l.period = period
+	close(l.periodChanged)
+	l.periodChanged = make(chan struct{})
+	if period != nil {
 		for _, duty := range l.duties {
-			t.runningDuties.Go(func() { duty(t.ctx) })
+			period.runningDuties.Go(func() { duty(period.ctx) })
 		}
 	}
 }
 
-func (l *leadership) currentTerm() (*leaderTerm, <-chan struct{}) {
+// currentPeriod returns the serving period, or nil if there is none, and a channel that is closed when it
+// changes.
+func (l *leadership) currentPeriod() (*servingPeriod, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.term, l.termChanged
+	return l.period, l.periodChanged
 }
 
 // awaitBarrier waits until everything committed before this term has been applied locally. It advances the
-// applied index to the barrier's, because Raft's internal entries never reach the applier.
+// applied index to the barrier's, because Raft's internal entries never reach the applier. ok is false if the
+// node lost leadership or ctx ended first.
 func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
 	for ctx.Err() == nil && l.node.raft.State() == raft.Leader {
 		term = l.node.raft.CurrentTerm()

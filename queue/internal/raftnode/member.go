@@ -74,6 +74,7 @@ func decodeMembers(c raft.Configuration) []Member {
 	return members
 }
 
+// toRaftConfiguration returns a Raft configuration in which all the members are voters.
 func toRaftConfiguration(members []Member) raft.Configuration {
 	var c raft.Configuration
 	for _, m := range members {
@@ -85,7 +86,7 @@ func toRaftConfiguration(members []Member) raft.Configuration {
 // addressResolver resolves members' addresses. The node's configuration takes precedence over the log, because a
 // host may have moved.
 type addressResolver struct {
-	configured []Member
+	configured []Member                  // Config.Members
 	raft       atomic.Pointer[raft.Raft] // nil until raft runs
 }
 
@@ -230,6 +231,8 @@ func (n *Node) voterCount() int {
 // change may still take effect.
 func (n *Node) AddNonvoter(ctx context.Context, m Member, expectedVersion uint64) error {
 	return n.changeMembership(ctx, "adding a member", expectedVersion, func() raft.IndexFuture {
+		// A previous index of 0 disables the library's own version check; changeMembership checks
+		// expectedVersion instead.
 		return n.raft.AddNonvoter(raft.ServerID(m.Name), encodeAddress(m), 0, enqueueTimeout)
 	})
 }

@@ -72,7 +72,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	config.Name, config.Dir, config.JoinExisting = "queue-9", t.TempDir(), true
 	config.Members = append([]Member{{Name: "queue-9", RaftAddress: testkit.FreeAddresses(t, 1)[0]}}, config.Members...)
 	config.ListenAddress = config.Members[0].RaftAddress
-	for range 2 { // a restart before it was added changes nothing
+	for range 2 { // restarting the node before it is added changes nothing
 		n, err := Open(config)
 		if err != nil {
 			t.Fatal(err)

@@ -52,24 +52,25 @@ type Node struct {
 	raft           *raft.Raft
 	network        *raft.NetworkTransport
 	diskLog        *logstore.DiskLog
-	countedLog     *logstore.CountedLog // wraps checksummedLog
-	store          *statestore.Store
-	checksummedLog *logstore.ChecksummedLog
+	countedLog     *logstore.CountedLog     // wraps checksummedLog
+	store          *statestore.Store        // the state machine's data
+	checksummedLog *logstore.ChecksummedLog // wraps diskLog
 	snapshots      *logstore.SnapshotStore
-	disk           *disk.Disk
-	writeWatch     *disk.WriteWatch
+	disk           *disk.Disk                  // tracks the usage of the data directory's disk
+	writeWatch     *disk.WriteWatch            // detects stalled writes
 	transport      *transport.GuardedTransport // wraps network
-	gate           *admissionGate
-	peers          *peers
-	incarnation    string // identifies this run of the node; random for each Open
-	identity       atomic.Pointer[disk.Identity]
-	identityMu     sync.Mutex // held while the identity is changed
-	addresses      *addressResolver
-	applier        *applier
-	batcher        *batcher
-	leadership     *leadership
-	leaderChecks   sharedLeaderChecks
-	membershipMu   sync.Mutex // serializes membership changes, including their I/O
+	gate           *admissionGate              // decides which Raft messages pass through transport
+	peers          *peers                      // exchanges status reports with the other members
+	incarnation    string                      // identifies this run of the node; random for each Open
+	// identity is the content of the identity file, which names the data directory's node and cluster.
+	identity     atomic.Pointer[disk.Identity]
+	identityMu   sync.Mutex // held while the identity is changed
+	addresses    *addressResolver
+	applier      *applier
+	batcher      *batcher
+	leadership   *leadership
+	leaderChecks sharedLeaderChecks
+	membershipMu sync.Mutex // serializes membership changes, including their I/O
 
 	fatalErr chan error // buffered; receives the first fatal error
 	failOnce sync.Once
@@ -307,6 +308,6 @@ func (n *Node) BodyPart(seq uint64, number uint32) ([]byte, error) {
 func (n *Node) OnChange(f func(index uint64, changes []fsm.Change)) { n.applier.addListener(f) }
 
 // OnLeading registers a function that runs in its own goroutine each time this node has become leader and
-// applied everything committed before. Its context is canceled when leadership ends. The next term and Stop
-// wait for it to return.
+// applied everything committed before. Its context is canceled when leadership ends, or when the node's wall
+// clock is no longer trusted. The next run of f, and Stop, wait for it to return.
 func (n *Node) OnLeading(f func(ctx context.Context)) { n.leadership.addDuty(f) }

@@ -184,7 +184,8 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 		restarted.View(func(m *fsm.Machine) { unfinished, _, _ = m.CallCounts() })
 		return unfinished == 41
 	})
-	eventually(t, "listeners to be notified of the snapshot", restored.Load) // after the state can be seen
+	// listeners are called only after the new state is visible
+	eventually(t, "listeners to be notified of the snapshot", restored.Load)
 	for call := range c.unfinishedCalls(restarted) {
 		if payload, err := restarted.Payload(call.Seq); err != nil || uint32(len(payload)) != call.PayloadSize {
 			t.Fatalf("payload of %d: %d bytes, %v", call.Seq, len(payload), err)
@@ -458,7 +459,7 @@ func BenchmarkPropose(b *testing.B) {
 func TestSingleNodeLeadsWithoutElectionTimeout(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
-	c.waitForLeader() // which gives up after 20 s
+	c.waitForLeader() // fails the benchmark after 20 s
 	c.kill(0)
 	c.start(0)
 	c.waitForLeader()

@@ -35,11 +35,12 @@ type offlineDir struct {
 	diskLog        *logstore.DiskLog
 	checksummedLog *logstore.ChecksummedLog // wraps diskLog
 	snapshots      *logstore.SnapshotStore
-	store          *statestore.Store
-	transport      raft.Transport
+	store          *statestore.Store // the state machine's data
+	transport      raft.Transport    // in-memory placeholder for library calls that require one
 	log            *slog.Logger
 }
 
+// openOffline opens the data directory of a stopped node. It may repair crash damage.
 func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if _, err := os.Stat(filepath.Join(dir, logstore.BoltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
@@ -155,6 +156,7 @@ func zeroIfNotFound(n uint64, err error) (uint64, error) {
 	return n, err
 }
 
+// forEachEntry calls f for the log entries from first to last, inclusive. A first of 0 means an empty log.
 func (d *offlineDir) forEachEntry(first, last uint64, f func(*raft.Log) error) error {
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log

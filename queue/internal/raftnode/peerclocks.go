@@ -15,12 +15,12 @@ import (
 // this node's wall clock shows at once. The zero value is ready and safe for concurrent use.
 type peerClocks struct {
 	mu      sync.Mutex
-	samples map[string]clockSample
+	samples map[string]clockSample // by member name
 }
 
 // clockSample is what a peer's wall clock showed at a moment of this node's monotonic clock.
 type clockSample struct {
-	unixMs    int64 // 0: the peer does not report its time
+	unixMs    int64 // 0 if the peer does not report its time
 	sampledAt time.Time
 	reachable bool // the last status request was answered
 }
@@ -84,7 +84,7 @@ type clockVerdict struct {
 	skewed             map[string]time.Duration // untrusted members, with their distance from a trusted clock
 	hasQuorumOfSamples bool                     // the clocks of a majority of voters are known
 	hasTrustedMajority bool                     // a majority of voters is trusted
-	successors         []string                 // other voters that are reachable and trusted
+	eligibleSuccessors []string                 // other voters that are reachable and trusted
 }
 
 // allowsLeader reports whether the named node may lead.
@@ -123,12 +123,14 @@ func (n *Node) compareClocks() clockVerdict {
 	v.hasTrustedMajority = countVoters(readings, v.skewed) >= quorumSize
 	for _, r := range reachable {
 		if r.isVoter && r.name != n.config.Name && v.skewed[r.name] == 0 {
-			v.successors = append(v.successors, r.name)
+			v.eligibleSuccessors = append(v.eligibleSuccessors, r.name)
 		}
 	}
 	return v
 }
 
+// countVoters returns the number of voters among readings, leaving out those named in excluded, which may be
+// nil.
 func countVoters(readings []clockReading, excluded map[string]time.Duration) (n int) {
 	for _, r := range readings {
 		if r.isVoter && excluded[r.name] == 0 {

@@ -29,10 +29,11 @@ const (
 	// membershipResyncInterval.
 	minMembershipCheckInterval = 100 * time.Millisecond
 	membershipResyncInterval   = time.Second
-	// peerSaveInterval is how often the peer records are saved.
+	// peerSaveInterval is how often the peer records are saved. They hold the log progress and command
+	// versions that each peer has reported.
 	peerSaveInterval = 5 * time.Second
-	// maxSkew is how far the clocks of two nodes may differ before there is a warning.
-	maxSkew = 2 * time.Second
+	// clockSkewWarningThreshold is how far the clocks of two nodes may differ before there is a warning.
+	clockSkewWarningThreshold = 2 * time.Second
 	// peersFile is the file in the data directory that holds the peer records.
 	peersFile = "peers"
 )
@@ -44,7 +45,8 @@ type peers struct {
 	contacts   contactTimes
 	pollFilter statusPollFilter
 	clocks     peerClocks
-	// wakes watchMembership; sent when the membership changes, or when this node rejects a leader's message
+	// recheckMembership wakes watchMembership. It is sent when the membership changes, or when this node
+	// rejects a leader's message.
 	recheckMembership notify.Signal
 
 	mu          sync.Mutex // guards admission and lastServers
@@ -164,7 +166,8 @@ func (p *peers) ownStatus() admission.Status {
 }
 
 // handleStatusRequest records a peer's status and responds with this node's. Statuses travel in pre-vote
-// messages for term 0, which Raft itself never sends, so nodes need no second protocol.
+// messages for term 0, which Raft itself never sends, so nodes need no second protocol. The header's Addr
+// field carries the status as JSON.
 func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
 	ownStatus := p.ownStatus()
 	ownStatus.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
@@ -175,7 +178,7 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 		}
 		p.pollFilter.recordRequest(string(req.ID), peerStatus)
 		if p.clocks.hasJumped(string(req.ID), peerStatus.UnixMs) {
-			p.pollFilter.reset(string(req.ID))
+			p.pollFilter.requireNextPoll(string(req.ID))
 		}
 		p.withAdmission(func(adm *admission.Node) {
 			if peerStatus.IsOtherCluster(ownStatus) && peerStatus.Address != "" && adm.IsOnlyMember() {
@@ -199,7 +202,8 @@ func (p *peers) watchMembership(ctx context.Context) {
 	pollers := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	// On a leader, Raft emits an observation for each added or removed member. Only the wake-up is needed.
+	// On a leader, Raft emits an observation for each added or removed member. Only the wake-up is needed, so
+	// the observer has no channel, does not block, and its filter drops every observation.
 	observer := raft.NewObserver(nil, false, func(*raft.Observation) bool {
 		p.recheckMembership.Send()
 		return false
@@ -278,6 +282,8 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 	p.withAdmission(func(adm *admission.Node) {
 		nextState, err = adm.HandleLeaderStatus(leader.Name, ownStatus, peerStatus)
 		if nextState == adm.State {
+			// Zero stands for "no change" here, so that a node that is already NewlyAdded does not join
+			// again.
 			nextState = 0
 		}
 	})
@@ -350,7 +356,7 @@ func (p *peers) pollPeerOnce(name string) error {
 		if peer := adm.Peers[name]; peer != nil && peerStatus.UnixMs != 0 {
 			skew = time.UnixMilli(peerStatus.UnixMs).Sub(sentAt.Add(roundTrip / 2))
 			wasSkewed := peer.IsClockSkewed
-			peer.ClockSkew, peer.IsClockSkewed = skew, skew.Abs() > maxSkew+roundTrip/2
+			peer.ClockSkew, peer.IsClockSkewed = skew, skew.Abs() > clockSkewWarningThreshold+roundTrip/2
 			isNewlySkewed = peer.IsClockSkewed && !wasSkewed
 		}
 	})
@@ -382,6 +388,7 @@ func (p *peers) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
 // voterWithMostSpace returns the other voter with the lowest disk usage among those whose clock allows them
 // to lead. It returns "" if none is below the level at which leadership is transferred.
 func (p *peers) voterWithMostSpace() (name string) {
+	// The search starts above any possible disk usage.
 	lowestUsedPercent, skewedClocks := 101.0, p.node.SkewedClocks()
 	p.withAdmission(func(adm *admission.Node) {
 		for _, voter := range adm.OtherVoters() {
@@ -427,6 +434,7 @@ func (p *peers) savePeriodically(ctx context.Context) {
 	}
 }
 
+// saveRecords writes the peer records to peersFile if they have changed.
 func (p *peers) saveRecords() {
 	p.mu.Lock()
 	changed, records := p.admission.HasUnsavedRecords, p.admission.PeerRecords()

@@ -186,6 +186,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 	return handleBacklogCommand(n.Node, verb, id)
 }
 
+// payloadChecksum returns a checksum of the payloads of all unfinished calls, for comparison between nodes.
 func payloadChecksum(n *Node) (sum uint64, err error) {
 	var seqs []uint64
 	n.View(func(m *fsm.Machine) {

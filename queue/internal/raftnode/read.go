@@ -23,7 +23,7 @@ const readTimeout = 2 * time.Second
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	term, err := n.awaitLeaderTerm(ctx)
+	period, err := n.awaitServingPeriod(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,11 +39,11 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("confirming the leadership: %w", ctx.Err())
 	}
-	if err := n.awaitConfirmation(ctx, term.raftTerm, startedAt); err != nil {
+	if err := n.awaitConfirmation(ctx, period.raftTerm, startedAt); err != nil {
 		return err
 	}
 	_, isLeader := n.leaderTime()
-	if !isLeader || n.raft.CurrentTerm() != term.raftTerm || term.ctx.Err() != nil {
+	if !isLeader || n.raft.CurrentTerm() != period.raftTerm || period.ctx.Err() != nil {
 		return n.notLeaderError()
 	}
 	return n.applier.appliedIndex.wait(ctx, commitIndex)
@@ -69,16 +69,16 @@ func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter tim
 	}
 }
 
-// awaitLeaderTerm waits until a newly elected leader has applied everything committed before, and returns its
-// term.
-func (n *Node) awaitLeaderTerm(ctx context.Context) (*leaderTerm, error) {
+// awaitServingPeriod waits until a newly elected leader has applied everything committed before and its clock
+// is trusted, and returns the period in which it then serves.
+func (n *Node) awaitServingPeriod(ctx context.Context) (*servingPeriod, error) {
 	for {
-		term, changed := n.leadership.currentTerm()
+		period, changed := n.leadership.currentPeriod()
 		if !n.IsLeader() {
 			return nil, n.notLeaderError()
 		}
-		if term != nil && term.ctx.Err() == nil {
-			return term, nil
+		if period != nil && period.ctx.Err() == nil {
+			return period, nil
 		}
 		select {
 		case <-changed:
@@ -108,8 +108,8 @@ func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate
 
 // IsServingAsLeader reports whether this node is the leader and has applied everything committed before its term.
 func (n *Node) IsServingAsLeader() bool {
-	term, _ := n.leadership.currentTerm()
-	return term != nil
+	period, _ := n.leadership.currentPeriod()
+	return period != nil
 }
 
 // Term returns Raft's current term.

@@ -14,7 +14,7 @@ import (
 
 // RecoveryResult is the result of Recover.
 type RecoveryResult struct {
-	Index, Term uint64 // of the last log entry that Recover kept
+	Index, Term uint64 // index and term of the last log entry that Recover kept
 	Member      Member // the cluster's only member
 }
 

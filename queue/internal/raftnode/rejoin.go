@@ -40,7 +40,8 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 		}
 	}
 	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
-	// its log.
+	// its log. The ".new" file is an unfinished snapshot record, and earlier releases had a "snapshots"
+	// directory.
 	for _, name := range []string{
 		logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots",
 		stateDir, peersFile,

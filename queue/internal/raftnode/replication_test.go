@@ -69,7 +69,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	for i := range uint64(3) {
 		leader.raft.VerifyLeader()
 		eventually(t, "held heartbeat", isHeartbeatDelayed)
-		if err := leader.ReadBarrier(t.Context()); err != nil { // which gives up after 2 s
+		if err := leader.ReadBarrier(t.Context()); err != nil { // ReadBarrier times out after 2 s, well before the next tick
 			t.Fatal(err)
 		}
 		eventually(t, "held repeat", isRepeatDelayed)

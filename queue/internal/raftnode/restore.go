@@ -17,10 +17,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// Restore initializes an empty data directory from a backup, with the given membership. Every member must be
-// restored from the same backup. The directory gets a new ID and no records of other nodes, so that it is not
-// mistaken for a rolled-back copy. If the backup is truncated, its reader must return an error other than
-// io.EOF.
+// Restore initializes an empty data directory from a backup, with the given membership. index and term
+// identify the last log entry that the backup contains. Every member must be restored from the same backup.
+// The directory gets a new ID and no records of other nodes, so that it is not mistaken for a rolled-back
+// copy. If the backup is truncated, its reader must return an error other than io.EOF.
 func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
 ) (err error) {
@@ -45,6 +45,7 @@ func Restore(
 	if err != nil {
 		return err
 	}
+	// The new store has no snapshot yet (index 0) and no log from which to read payloads (nil).
 	store, err := statestore.Open(filepath.Join(dir, stateDir), 0, nil)
 	if err != nil {
 		return fmt.Errorf("making the store: %w", err)
@@ -52,6 +53,7 @@ func Restore(
 	defer func() { err = errors.Join(err, store.Close()) }()
 	snapshots.StateStore = store
 	_, transport := raft.NewInmemTransport("")
+	// The membership is recorded as if log entry 1 had set it.
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, term, toRaftConfiguration(members), 1, transport)
 	if err != nil {
 		return fmt.Errorf("making the snapshot: %w", err)
@@ -78,6 +80,7 @@ func Restore(
 // ReadState loads the state from a backup taken at index. scratchDir must be an empty directory. If the
 // backup is truncated, its reader must return an error other than io.EOF.
 func ReadState(backup io.Reader, index uint64, scratchDir string, log *slog.Logger) (state *fsm.Machine, err error) {
+	// The scratch store has no snapshot yet (index 0) and no log from which to read payloads (nil).
 	store, err := statestore.Open(scratchDir, 0, nil)
 	if err != nil {
 		return nil, fmt.Errorf("opening a scratch store: %w", err)

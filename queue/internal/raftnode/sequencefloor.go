@@ -3,9 +3,10 @@ package raftnode
 import "time"
 
 const (
-	// maxClockFloor caps the floor, in case the clock is far ahead. Sequence numbers serve as the ETags of
-	// stored data: a record has 56 bits for one, and JavaScript clients represent only 53 bits exactly.
-	maxClockFloor = 1 << 52
+	// maxSequenceFloor caps the sequence floor that chooseSequenceFloor derives from the clock, in case the
+	// clock is far ahead. Sequence numbers serve as the ETags of stored data: a record has 56 bits for one,
+	// and JavaScript clients represent only 53 bits exactly.
+	maxSequenceFloor = 1 << 52
 	// fallbackSequenceJump is how far the sequence advances if the clock is not ahead of it.
 	fallbackSequenceJump = 1 << 40
 )
@@ -15,7 +16,7 @@ const (
 // current time in microseconds. A queue issues less than one number per microsecond, so the floor exceeds
 // every number issued so far, even those issued after an earlier restore of the same backup.
 func chooseSequenceFloor(lastSequence uint64, now time.Time) uint64 {
-	floor := uint64(min(max(now.UnixMicro(), 0), maxClockFloor))
+	floor := uint64(min(max(now.UnixMicro(), 0), maxSequenceFloor))
 	if floor <= lastSequence {
 		return lastSequence + fallbackSequenceJump
 	}

@@ -13,12 +13,13 @@ import (
 // logGrowth measures the log's growth since the last snapshot, to decide when the next one is needed. Raft's
 // own threshold counts only entries, not bytes.
 type logGrowth struct {
-	mu                   sync.Mutex // guards the fields below, except snapshotDue
-	entrySizes           [maxTrailingEntries]uint32
-	nextSlot             int // next position in the ring buffer entrySizes
+	mu                   sync.Mutex                 // guards the fields below, except snapshotDue
+	entrySizes           [maxTrailingEntries]uint32 // sizes of the most recent entries, in bytes
+	nextSlot             int                        // next position in the ring buffer entrySizes
 	bytesSinceSnapshot   int64
 	entriesSinceSnapshot int
 
+	// A snapshot is due when the log has grown by either amount. Both are 0 until runSnapshots sets them.
 	thresholdBytes   int64
 	thresholdEntries int
 	snapshotDue      notify.Signal // sent when a threshold is reached

@@ -56,8 +56,8 @@ func (f *statusPollFilter) recordRequest(peer string, remote admission.Status) {
 	}
 }
 
-// reset forces the next poll of the peer.
-func (f *statusPollFilter) reset(peer string) {
+// requireNextPoll makes sure that the next poll of the peer is not skipped.
+func (f *statusPollFilter) requireNextPoll(peer string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.lastExchange, peer)

@@ -88,6 +88,8 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 	}
 }
 
+// clientWithoutVerification returns a client configuration that presents f's certificate and accepts any
+// server.
 func clientWithoutVerification(f *tlsconf.Files) *tls.Config {
 	c := f.Client(tlsconf.Names())
 	c.VerifyConnection = nil
@@ -104,7 +106,7 @@ func TestDialVerifiesMemberName(t *testing.T) {
 	}
 	defer l.Close()
 	ownCert, _ := issueCert(t, ca, "queue", "queue-0")
-	go func() { // ends with the listener
+	go func() { // exits when the listener is closed
 		for {
 			conn, err := l.Accept()
 			if err != nil {

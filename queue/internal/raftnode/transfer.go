@@ -36,8 +36,8 @@ func (n *Node) TransferTo(ctx context.Context, target string) error {
 func (n *Node) transferLeadership(ctx context.Context, target string) error {
 	startTransfer := n.raft.LeadershipTransfer
 	if target == "" { // Raft might choose a node with a wrong clock, which would transfer the leadership back
-		if verdict := n.compareClocks(); len(verdict.skewed) > 0 && len(verdict.successors) > 0 {
-			target = verdict.successors[0]
+		if verdict := n.compareClocks(); len(verdict.skewed) > 0 && len(verdict.eligibleSuccessors) > 0 {
+			target = verdict.eligibleSuccessors[0]
 		}
 	}
 	if target != "" {

@@ -28,7 +28,7 @@ type Directory struct {
 	NodeName     string        // name of the starting node
 	Identity     *Identity     // nil if there is no identity file
 	IdentityCopy *IdentityCopy // nil if the log has no copy
-	HasLog       bool
+	HasLog       bool          // Raft has stored a term, a log entry or a snapshot
 
 	RejoinRequested  bool // an operator has discarded the lost directory, so the leader should fill this one
 	JoinRequested    bool // the node is to be added to a cluster
@@ -72,6 +72,7 @@ func (d Directory) withRejoinAdvice(cause error) error {
 	return fmt.Errorf("%s: %w. %s", d.Path, cause, RejoinAdvice(cluster))
 }
 
+// initialStateIfEmpty returns the state in which the node starts on an empty directory.
 func (d Directory) initialStateIfEmpty() State {
 	switch {
 	case d.RejoinRequested:

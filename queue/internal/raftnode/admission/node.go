@@ -194,7 +194,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 // MustQueryLeader reports whether this node must ask a leader whose message it rejected for the leader's
 // cluster ID and for its own role in that cluster.
 func (n *Node) MustQueryLeader(leader string) bool {
-	return n.State == AwaitingAdd || n.State == Refilling && n.isClusterUnknown(leader) || n.IsOnlyMember()
+	return n.State == AwaitingAdd || n.State == Refilling && n.isClusterIDUnknownFor(leader) || n.IsOnlyMember()
 }
 
 // HandleLeaderStatus processes the leader's response to the query that MustQueryLeader demands, and returns
@@ -223,9 +223,9 @@ func (n *Node) HandleLeaderStatus(leader string, ownStatus, peerStatus Status) (
 	return n.State, nil
 }
 
-// isClusterUnknown reports whether the named node has yet to report its cluster ID, which a node that has
-// just started may not know. A rejoining node accepts nothing from such a node.
-func (n *Node) isClusterUnknown(name string) bool {
+// isClusterIDUnknownFor reports whether the named node has yet to report its cluster ID, which a node that
+// has just started may not know. A refilling node accepts nothing from such a node.
+func (n *Node) isClusterIDUnknownFor(name string) bool {
 	if peer := n.Peers[name]; peer != nil && peer.LastStatus.ClusterID != "" {
 		return false
 	}
@@ -331,6 +331,7 @@ func joinAdvice(name string) string {
 
 // Reasons for rejecting a Raft message.
 var (
+	// ErrNoVote means that the node's admission state does not let it vote.
 	ErrNoVote               = errors.New("this node has no vote yet")
 	ErrNotAcceptingEntries  = errors.New("this node's directory is empty and it takes nothing yet")
 	ErrWriteStalled         = errors.New("a write of this node hangs, it is mute")
@@ -348,8 +349,8 @@ const (
 	VoteRequest MessageType = iota // a vote or pre-vote request
 	TimeoutNow                     // an order to start an election immediately
 	Heartbeat                      // any AppendEntries request without entries
-	Entries
-	Snapshot
+	Entries                        // an AppendEntries request with entries
+	Snapshot                       // an InstallSnapshot request
 )
 
 // DiskHealth describes local disk problems that make a node reject messages it would otherwise accept.
@@ -376,7 +377,7 @@ func (n *Node) CheckIncoming(messageType MessageType, from string, health DiskHe
 		return ErrNotAcceptingEntries
 	case n.IsOnlyMember():
 		return ErrSingleNodeCluster
-	case n.State == Refilling && n.isClusterUnknown(from):
+	case n.State == Refilling && n.isClusterIDUnknownFor(from):
 		return ErrLeaderClusterUnknown
 	case messageType != Heartbeat && health.DiskFull:
 		return ErrDiskFull

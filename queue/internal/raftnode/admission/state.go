@@ -39,7 +39,9 @@ const (
 	Admitted
 )
 
-// String returns the name that nodes exchange and operators see. These names must not change.
+// String returns the name that nodes exchange and operators see. These names must not change, so they differ
+// from those of the constants: Empty is "blank", AwaitingAdd "newcomer", Refilling "joining", NewlyAdded
+// "added", Unconfirmed "returning" and Admitted "member".
 func (s State) String() string {
 	return [...]string{"blank", "newcomer", "joining", "added", "returning", "member"}[s]
 }
@@ -74,6 +76,7 @@ type Progress struct {
 	CommitIndex uint64 `json:"commit"` // index of the last committed entry on the node's disk
 }
 
+// max returns the higher term and the higher commit index of p and other.
 func (p Progress) max(other Progress) Progress {
 	return Progress{max(p.Term, other.Term), max(p.CommitIndex, other.CommitIndex)}
 }
@@ -82,12 +85,12 @@ func (p Progress) max(other Progress) Progress {
 type Status struct {
 	ClusterID string `json:"cluster,omitempty"` // installation ID, if known
 	Address   string `json:"address,omitempty"` // the node's Raft address
-	State     string `json:"standing"`
+	State     string `json:"standing"`          // the node's admission state, as State.String returns it
 	Progress
 	Incarnation     string  `json:"life"` // random for each process start
 	DiskUsedPercent float64 `json:"disk_percent"`
-	DiskLevel       uint8   `json:"disk_level"`
-	UnixMs          int64   `json:"unix_ms"`
+	DiskLevel       uint8   `json:"disk_level"` // a disk.Level: which usage limit the disk has reached
+	UnixMs          int64   `json:"unix_ms"`    // the node's wall clock when it sent the status
 	// EncodingVersion is the newest command encoding that the node can read. Releases that omit it read version 3.
 	EncodingVersion byte `json:"encoding,omitempty"`
 	// KindVersions maps each kind (pluggable state machine) that the node knows to the newest command version

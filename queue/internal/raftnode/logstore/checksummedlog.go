@@ -19,14 +19,14 @@ var ErrDamaged = errors.New("the raft log is damaged")
 // Slots in the disk.WriteWatch that times writes, one for each type of write. At most one write of each type is in
 // progress.
 const (
-	slotAppend = iota
-	slotTruncate
-	slotStableStore
+	slotAppend      = iota
+	slotTruncate    // deleting entries at either end of the log
+	slotStableStore // saving the term, the vote or another key
 	// WriteSlotCount is the number of slots that a ChecksummedLog needs.
 	WriteSlotCount
 )
 
-// checksumSize is in bytes.
+// checksumSize is the size of a stored CRC-32C checksum, in bytes.
 const checksumSize = 4
 
 // File is the on-disk Raft log and stable store.
@@ -204,6 +204,7 @@ func metadataChecksum(l *raft.Log, extensions []byte) uint32 {
 	return crc32.Update(headerChecksum(l), castagnoli, extensions)
 }
 
+// headerChecksum covers an entry's index, term, type and data length.
 func headerChecksum(l *raft.Log) uint32 {
 	var header [25]byte
 	binary.BigEndian.PutUint64(header[:], l.Index)

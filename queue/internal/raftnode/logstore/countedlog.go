@@ -10,6 +10,8 @@ import (
 // CountedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
 type CountedLog struct {
 	raft.LogStore
+	// FsyncsPerAppend is the number of fsyncs that LogStore makes for one append. Stats derives the total
+	// from it.
 	FsyncsPerAppend uint64
 	// BeforeAppend, if not nil, is called with the index of the last entry before entries are written.
 	BeforeAppend func(lastIndex uint64)

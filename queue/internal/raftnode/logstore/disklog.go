@@ -143,8 +143,8 @@ func migrateToSegments(src *raftboltdb.BoltStore, dst segmentLog) error {
 	if err != nil {
 		return err
 	}
+	// Discard the entries that an interrupted migration has already copied.
 	if err := dst.log.TruncateFront(last); err != nil {
-		// discards entries that an interrupted migration has already copied
 		return err
 	}
 	for next := first; next <= last; {

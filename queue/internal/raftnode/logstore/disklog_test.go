@@ -43,6 +43,8 @@ func verifyAndListIndexes(t *testing.T, s raft.LogStore) (indexes []uint64) {
 	return indexes
 }
 
+// makeEntries returns the entries from first to last, inclusive, each with a term and data derived from its
+// index.
 func makeEntries(first, last uint64) (logs []*raft.Log) {
 	for i := first; i <= last; i++ {
 		logs = append(logs, &raft.Log{Index: i, Term: i / 3, Type: raft.LogCommand, Data: []byte(string(rune('a' + i)))})

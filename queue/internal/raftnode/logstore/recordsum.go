@@ -18,8 +18,8 @@ var recordChecksumKey = []byte("slimfaas-snapshots")
 // stored with the log, and detects a record that is missing or comes from another or an older copy of the
 // directory.
 type recordChecksum struct {
-	ID  string `json:"id"`
-	Sum uint32 `json:"sum"`
+	ID  string `json:"id"`  // the snapshot's ID
+	Sum uint32 `json:"sum"` // CRC-32C of the snapshot's metadata
 }
 
 // recordChecksums holds the checksums of the valid records. While the record is being replaced, both the old
@@ -29,6 +29,7 @@ type recordChecksums struct {
 	Replacement *recordChecksum `json:"next,omitempty"`
 }
 
+// checksumRecord returns the checksum of the snapshot record for meta, or nil if meta is nil.
 func checksumRecord(meta *raft.SnapshotMeta) *recordChecksum {
 	if meta == nil {
 		return nil

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// SnapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state is in
-	// the store.
+	// SnapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state itself
+	// is in the state store.
 	SnapshotFile = "snapshot"
-	// snapshotVersion is the version of that file.
-	snapshotVersion = 1
+	// snapshotRecordVersion is the format version of SnapshotFile.
+	snapshotRecordVersion = 1
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,7 +32,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // that it already contains. Vault's Raft backend works the same way.
 type SnapshotStore struct {
 	dir string
-	log *ChecksummedLog // holds the record's checksums
+	// log keeps a checksum of the snapshot record (SnapshotFile) in its stable store. Unlike the record's own
+	// Sum, it reveals a record that is missing or comes from an older copy of the directory.
+	log *ChecksummedLog
 	// StateStore must be set before the SnapshotStore is passed to Raft. It is not a constructor argument,
 	// because opening the state store requires LatestIndex.
 	StateStore *statestore.Store
@@ -68,9 +70,9 @@ func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) 
 	if err := json.Unmarshal(content, &record); err != nil {
 		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
 	}
-	if record.Version != snapshotVersion {
+	if record.Version != snapshotRecordVersion {
 		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only",
-			record.Version, snapshotVersion)
+			record.Version, snapshotRecordVersion)
 	}
 	if crc32.Checksum(record.Meta, castagnoli) != record.Sum {
 		return nil, fmt.Errorf("checking the snapshot's record: %w", statestore.ErrDamaged)
@@ -177,9 +179,9 @@ func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 type snapshotSink struct {
 	parent   *SnapshotStore
 	meta     raft.SnapshotMeta
-	incoming *statestore.IncomingSnapshot
-	finished bool
-	err      error
+	incoming *statestore.IncomingSnapshot // the leader's state; nil until the first Write
+	finished bool                         // Close or Cancel has been called
+	err      error                        // what further calls of Close return
 }
 
 func (sink *snapshotSink) ID() string { return sink.meta.ID }
@@ -207,6 +209,7 @@ func (sink *snapshotSink) Close() error {
 	return sink.err
 }
 
+// finish makes the received or local state durable, and then saves the snapshot record.
 func (sink *snapshotSink) finish() error {
 	if sink.incoming != nil {
 		if err := sink.incoming.Finish(sink.meta.Index); err != nil {
@@ -237,7 +240,7 @@ func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
 	}
 	content, err := json.Marshal(snapshotRecord{
-		Version: snapshotVersion, Sum: crc32.Checksum(encoded, castagnoli), Meta: encoded,
+		Version: snapshotRecordVersion, Sum: crc32.Checksum(encoded, castagnoli), Meta: encoded,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
@@ -245,6 +248,7 @@ func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	s.mu.Lock()
 	previous := s.latest
 	s.mu.Unlock()
+	// Declare both the old and the new record valid, so that either passes verification after a crash.
 	if err := s.log.writeRecordChecksums(recordChecksums{
 		Current: checksumRecord(previous), Replacement: checksumRecord(meta),
 	}); err != nil {

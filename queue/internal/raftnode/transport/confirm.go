@@ -22,20 +22,21 @@ type confirmation struct {
 	sentAt time.Time // on this node's monotonic clock
 }
 
-// Record notes a node's response to a request of the given term. It ignores responses from another term.
-func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm uint64) {
-	if responseTerm != term {
+// Record notes a node's response to a request that was sent at sentAt. It ignores a response whose term
+// differs from the request's.
+func (c *Confirmations) Record(node string, sentAt time.Time, requestTerm, responseTerm uint64) {
+	if responseTerm != requestTerm {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.byNode[node]; last.term > term || last.term == term && !sent.After(last.sentAt) {
+	if last := c.byNode[node]; last.term > requestTerm || last.term == requestTerm && !sentAt.After(last.sentAt) {
 		return
 	}
 	if c.byNode == nil {
 		c.byNode = map[string]confirmation{}
 	}
-	c.byNode[node] = confirmation{term, sent}
+	c.byNode[node] = confirmation{requestTerm, sentAt}
 	if c.changed != nil {
 		close(c.changed)
 		c.changed = nil
@@ -44,7 +45,7 @@ func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm u
 
 // lastConfirmedAt returns the send time of the latest request in term that the node acknowledged, or the zero
 // time.
-func (c *Confirmations) lastConfirmedAt(node string, term uint64) (sent time.Time) {
+func (c *Confirmations) lastConfirmedAt(node string, term uint64) (sentAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last := c.byNode[node]; last.term == term {

@@ -18,7 +18,7 @@ const TicksPerTimeout = 4
 // each follower, each of which would wake the process separately. The Pacer only delays messages and never
 // responds on a follower's behalf. It is safe for concurrent use.
 type Pacer struct {
-	interval         time.Duration // between two ticks
+	interval         time.Duration // time between two ticks
 	heartbeatDelayed notify.Signal // a heartbeat is waiting for its tick
 
 	mu               sync.Mutex    // guards the fields below
@@ -98,19 +98,19 @@ func (p *Pacer) TriggerHeartbeats(ctx context.Context, trigger func()) {
 	}
 }
 
-// delayRepeat waits for the next tick and returns true. It returns false as soon as the log has an entry above
-// index, a leadership transfer begins, or stop is closed.
+// delayRepeat blocks until the next tick, and reports whether the leader stayed idle until then. It returns
+// false as soon as the log has an entry above index, a leadership transfer begins, or stop is closed.
 func (p *Pacer) delayRepeat(stop <-chan struct{}, index uint64) bool {
 	logChanged := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index || p.pendingTransfers > 0 })
 	return logChanged != nil && waitForTick(notify.NextAligned(time.Now(), p.interval), logChanged, stop)
 }
 
-// eventChan returns the channel for an event, or nil if happened reports true. happened is called with mu
-// held.
-func (p *Pacer) eventChan(event *chan struct{}, happened func() bool) <-chan struct{} {
+// eventChan returns a channel that is closed when event is next signaled, or nil if shouldSkipWait reports
+// true. shouldSkipWait is called with mu held.
+func (p *Pacer) eventChan(event *chan struct{}, shouldSkipWait func() bool) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if happened() {
+	if shouldSkipWait() {
 		return nil
 	}
 	if *event == nil {
@@ -132,6 +132,7 @@ func waitForTick(tickAt time.Time, event, stop <-chan struct{}) bool {
 	return false
 }
 
+// signalEvent wakes everyone who waits on the channel from eventChan. The caller holds Pacer.mu.
 func signalEvent(event *chan struct{}) {
 	if *event != nil {
 		close(*event)

@@ -59,25 +59,25 @@ func (p *guardedPipeline) AppendEntries(
 		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
 			return p.AppendPipeline.AppendEntries(req, resp)
 		}
-		if !p.delayRepeat(req) {
+		if !p.staysIdleUntilNextTick(req) {
 			return nil, nil
 		}
 	}
 }
 
-// delayRepeat blocks until the Pacer's next tick, and reports whether there is still nothing new to send.
-// Returning to Raft instead would only make it set a timer for the same request. It blocks only if everything
-// is committed, because then nothing but a new entry can change the request.
-func (p *guardedPipeline) delayRepeat(req *raft.AppendEntriesRequest) bool {
+// staysIdleUntilNextTick blocks until the Pacer's next tick, and reports whether there is still nothing new
+// to send. Returning to Raft instead would only make it set a timer for the same request. It blocks only if
+// everything is committed, because then nothing but a new entry can change the request.
+func (p *guardedPipeline) staysIdleUntilNextTick(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
 		p.transport.Pacer.delayRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
 }
 
 func (p *guardedPipeline) followerContact(term uint64) followerContact {
 	return followerContact{
-		confirmedAt:      p.transport.Confirmations.lastConfirmedAt(string(p.follower), term),
-		failedHeartbeats: p.transport.failedRequests.Load(),
-		electionTimeout:  p.transport.electionTimeout,
+		confirmedAt:     p.transport.Confirmations.lastConfirmedAt(string(p.follower), term),
+		failedRequests:  p.transport.failedRequests.Load(),
+		electionTimeout: p.transport.electionTimeout,
 	}
 }
 

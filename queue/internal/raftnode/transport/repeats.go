@@ -19,7 +19,7 @@ const RepeatInterval = 10 * time.Second
 type repeatFilter struct {
 	lastPosition   logPosition // of the last request sent
 	sentAt         time.Time   // zero if nothing was sent, or if the last request had entries
-	failuresAtSend uint64      // followerContact.failedHeartbeats when the last request was sent
+	failuresAtSend uint64      // followerContact.failedRequests when the last request was sent
 }
 
 // logPosition is the entire content of a request without entries.
@@ -27,9 +27,9 @@ type logPosition struct{ term, prevIndex, prevTerm, commitIndex uint64 }
 
 // followerContact describes the health of the leader's connection to a follower.
 type followerContact struct {
-	confirmedAt      time.Time     // send time of the last acknowledged request
-	failedHeartbeats uint64        // number of failed heartbeats
-	electionTimeout  time.Duration // heartbeats are at most a quarter of this apart
+	confirmedAt     time.Time     // send time of the last acknowledged request
+	failedRequests  uint64        // failed heartbeats and other non-pipelined requests, to any follower
+	electionTimeout time.Duration // heartbeats are at most a quarter of this apart
 }
 
 // canSkip reports whether req can be dropped. If not, it records req as sent.
@@ -43,10 +43,10 @@ func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, co
 		return false
 	}
 	position := logPosition{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
-	healthy := contact.failedHeartbeats == r.failuresAtSend && now.Sub(contact.confirmedAt) < contact.electionTimeout/3
+	healthy := contact.failedRequests == r.failuresAtSend && now.Sub(contact.confirmedAt) < contact.electionTimeout/3
 	if healthy && position == r.lastPosition && now.Sub(r.sentAt) < RepeatInterval {
 		return true
 	}
-	*r = repeatFilter{lastPosition: position, sentAt: now, failuresAtSend: contact.failedHeartbeats}
+	*r = repeatFilter{lastPosition: position, sentAt: now, failuresAtSend: contact.failedRequests}
 	return false
 }

@@ -43,7 +43,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 		}
 		now = now.Add(tc.sinceFirst)
 		c := followerContact{
-			confirmedAt: now.Add(-tc.sinceConfirmed), failedHeartbeats: tc.failures, electionTimeout: testElectionTimeout,
+			confirmedAt: now.Add(-tc.sinceConfirmed), failedRequests: tc.failures, electionTimeout: testElectionTimeout,
 		}
 		if got := r.canSkip(now, &second, c); got != tc.wantSkip {
 			t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
