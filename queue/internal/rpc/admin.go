@@ -39,9 +39,10 @@ var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
 // Membership is the cluster's Raft configuration, as one node knows it.
 type Membership struct {
-	Members            []*wire.Member
-	Version            uint64 // changes with every configuration; 0 if none is known
-	IsPending          bool   // not yet known to be committed
+	Members   []*wire.Member
+	Version   uint64 // changes with every membership change; 0 if unknown
+	IsPending bool   // the latest change is not yet known to be committed
+	// IsLeader is set if this node is the leader.
 	IsLeader           bool
 	SinceLeaderContact time.Duration // negative if the leader was never heard from
 }
@@ -51,8 +52,8 @@ type ChangeKind uint8
 
 // Values of ChangeKind.
 const (
-	AddNonvoter    ChangeKind = 1 + iota // as a non-voter
-	PromoteToVoter                       // to a voter
+	AddNonvoter    ChangeKind = 1 + iota // add a member that does not vote yet
+	PromoteToVoter                       // give a non-voter its vote
 	RemoveMember
 )
 
@@ -364,6 +365,7 @@ func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wi
 	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: updated.Version}), nil
 }
 
+// unchangedResponse returns the response to a change that the membership m already satisfies.
 func unchangedResponse(m Membership) (*connect.Response[wire.ChangeResponse], error) {
 	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: m.Version, Unchanged: true}), nil
 }

@@ -29,12 +29,12 @@ import (
 func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	jobCatalog, run := s.lookupRun(finalState.GetId())
+	jobCatalog, run := s.lookupCatalogAndRun(finalState.GetId())
 	if run == nil && len(finalState.GetId()) > 0 || !s.config.Table.Synced() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
 			return nil, err
 		}
-		jobCatalog, run = s.lookupRun(finalState.GetId())
+		jobCatalog, run = s.lookupCatalogAndRun(finalState.GetId())
 	}
 	if run == nil {
 		return nil, nil
@@ -84,8 +84,8 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
 }
 
-// lookupRun returns the job configurations, and a copy of the run or nil if this node does not know it.
-func (s *Server) lookupRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
+// lookupCatalogAndRun returns the job configurations, and a copy of the run or nil if this node does not know it.
+func (s *Server) lookupCatalogAndRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			jobCatalog, run = state.Config(), runSummary(state.Run(raftcmd.ID(id)))
@@ -98,11 +98,12 @@ func (s *Server) lookupRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.
 func newCallID(now time.Time) (id raftcmd.ID) {
 	_, _ = rand.Read(id[:]) // never fails
 	binary.BigEndian.PutUint64(id[:8], uint64(now.UnixMilli())<<16|uint64(binary.BigEndian.Uint16(id[6:8])))
+	// Set the UUID's version and variant bits.
 	id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80
 	return id
 }
 
-// callbackTarget is the function and path that are called when a run of a job ends. namespace is the job's.
+// callbackTarget is the function and path that are called when a run of a job ends, and the job's namespace.
 type callbackTarget struct{ function, path, namespace string }
 
 // parseCallbackTarget parses the JobCallbackFunction of the named job. If there is none, the result's function

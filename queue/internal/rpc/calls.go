@@ -47,11 +47,12 @@ func (l leaderAPI) listPage(
 	if !found {
 		return nil, httpapi.ErrUnknownCursor
 	}
-	return l.describeCalls(calls), nil
+	return l.toWireCallsWithPreview(calls), nil
 }
 
 // CancelWaiting cancels the selected calls of one function that wait for their first attempt or for a retry,
-// and returns their number. A call whose attempt starts in the meantime is not canceled.
+// and returns their number. It starts after the call bounds.After, and cancels at most bounds.Limit calls
+// unless that is 0. A call whose attempt starts in the meantime is not canceled.
 func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, bounds httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument,

@@ -33,7 +33,7 @@ type ClusterClient struct {
 	scalerLeaderAddress func() string
 	peerAddresses       func() []string // current host:port of the other nodes' APIs
 	nextPeerIndex       int             // index of the peer to try next
-	failedSource        string          // the address at which the last PullTable failed; empty if it succeeded
+	lastFailedAddress   string          // where the last PullTable failed; empty if it succeeded
 }
 
 // NewClusterClient returns a ClusterClient that authenticates with token. If tlsConfig is nil, it does not
@@ -73,19 +73,19 @@ func (p *ClusterClient) PullTable(
 ) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		source := p.scalerLeaderAddress()
-		if source == "" || source == p.failedSource {
+		if source == "" || source == p.lastFailedAddress {
 			if peers := p.peerAddresses(); len(peers) > 0 {
 				source = peers[p.nextPeerIndex%len(peers)]
 				p.nextPeerIndex++
 			}
 		}
-		p.failedSource = ""
+		p.lastFailedAddress = ""
 		if source == "" {
 			yield(nil, errors.New("no scaler leads, as far as this node knows"))
 			return
 		}
 		if err := p.pullTableFrom(ctx, source, sinceVersion, yield); err != nil {
-			p.failedSource = source
+			p.lastFailedAddress = source
 			yield(nil, fmt.Errorf("pulling from %s: %w", source, err))
 		}
 	}

@@ -32,6 +32,7 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
+	// Prepare calls the function if it needs up-to-date state to validate the write.
 	write, refusal, err := su.server.data.Prepare(r, func() error {
 		if su.readBarrierDone { // one barrier covers all writes of the batch, which arrived before it
 			return nil
@@ -99,7 +100,8 @@ func (su *submission) addFileCommand(opIndex int, c raftcmd.Command, err error) 
 	case err != nil:
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, err.Error())
 	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0:
-		// a node whose release has no /data API would make the whole batch fail
+		// Some queue node runs a release without the /data API, and the command would make the whole batch
+		// fail.
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
 	default:
 		su.addCommand(c, commandOrigin{firstOp: opIndex, opCount: 1})

@@ -46,14 +46,15 @@ func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page ht
 }
 
 // RedriveDead puts the dead letter with the given ID back into the queue, or all dead letters of the function
-// if id is zero.
+// if id is zero. It returns how many calls it requeued.
 func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
 	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Redrive{DeadLetterSelector: d}
 	})
 }
 
-// PurgeDead deletes the dead letter with the given ID, or all dead letters of the function if id is zero.
+// PurgeDead deletes the dead letter with the given ID, or all dead letters of the function if id is zero. It
+// returns how many it deleted.
 func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
 	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Purge{DeadLetterSelector: d}

@@ -104,6 +104,7 @@ func roleOfJobChange(change *wire.JobChange) string {
 	}
 }
 
+// refusalf returns the result of a refused change, with a formatted detail message.
 func refusalf(code wire.Code, detail string, args ...any) *wire.OpResult {
 	return &wire.OpResult{Code: code, Detail: fmt.Sprintf(detail, args...)}
 }
@@ -124,6 +125,7 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 		})
 	case *wire.JobChange_Report:
 		change.Report.Callback = nil
+		// The states from SUCCEEDED on are the final ones.
 		if change.Report.GetRun().GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 			change.Report.Callback, err = s.buildJobCallback(ctx, change.Report.GetRun())
 		}
@@ -137,6 +139,8 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 	return nil, err
 }
 
+// admitRunSubmission checks a caller's request to start a run, and prepares it for the Raft log. It returns
+// nil if the run may be proposed.
 func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpResult) {
 	if len(submit.GetRequest()) > job.MaxRequestBytes {
 		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d",
@@ -150,7 +154,7 @@ func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpRes
 	if refusal != nil {
 		return refusal
 	}
-	kind, visible := principalOf(submit).accessTo(catalog, findJobConfig(catalog, submit.GetJob()))
+	kind, visible := principalOf(submit).classifyForJob(catalog, findJobConfig(catalog, submit.GetJob()))
 	if !visible {
 		return jobNotFound(submit.GetJob())
 	}
@@ -346,6 +350,7 @@ func (s *Server) GetRun(
 		return nil, err
 	}
 	if seq := run.GetOutputSeq(); seq > 0 {
+		// The run's output is stored separately, under the sequence number seq.
 		output, err := s.config.Node.Payload(seq)
 		if err != nil {
 			return nil, s.toRPCError(err)
@@ -422,7 +427,7 @@ func (s *Server) ListRuns(
 	return connect.NewResponse(resp), nil
 }
 
-// compareRunOrder orders runs by Place, the sequence number that a run gets when it is accepted.
+// compareRunOrder orders runs by their Place field, the sequence number that a run gets when it is accepted.
 func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) }
 
 func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }

@@ -20,9 +20,9 @@ const maxLateSchedules = 1000
 // scheduleProgress is the state of a schedule, copied out of the state machine.
 type scheduleProgress struct {
 	scheduleCursor
-	job           string
+	jobName       string
 	definition    []byte // JSON
-	isRunning     bool
+	hasActiveRun  bool
 	failureReason string // why the latest run failed; empty if it did not
 }
 
@@ -65,9 +65,9 @@ func collectProgress(schedules []*wire.JobSchedule, jobs map[string]*jobfsm.Job)
 			}
 		}
 		progressList[i] = scheduleProgress{
-			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), lastSuccessDueUnixMs}, job: name,
-			definition: schedule.GetSchedule(),
-			isRunning:  hasActiveRun[string(schedule.GetId())],
+			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), lastSuccessDueUnixMs}, jobName: name,
+			definition:   schedule.GetSchedule(),
+			hasActiveRun: hasActiveRun[string(schedule.GetId())],
 		}
 		if run := lastFinishedRun[string(schedule.GetId())]; run.GetInstantUnixMs() > lastSuccessDueUnixMs {
 			progressList[i].failureReason = cmp.Or(run.GetDetail(), strings.ToLower(job.StateOf(run)))
@@ -104,8 +104,8 @@ func (c *dueTimeCache) findLate(progressList []scheduleProgress, now time.Time) 
 			continue
 		}
 		late := &wire.LateSchedule{
-			Job: progress.job, Schedule: next.cronSpec, OverdueMs: uint64(now.Sub(next.dueAt).Milliseconds()),
-			Running: progress.isRunning, Failure: progress.failureReason,
+			Job: progress.jobName, Schedule: next.cronSpec, OverdueMs: uint64(now.Sub(next.dueAt).Milliseconds()),
+			Running: progress.hasActiveRun, Failure: progress.failureReason,
 		}
 		if progress.failureReason != "" {
 			failed = append(failed, late)
@@ -121,6 +121,7 @@ func (c *dueTimeCache) findLate(progressList []scheduleProgress, now time.Time) 
 	return late[:min(len(late), maxLateSchedules)]
 }
 
+// nextDueTime returns the first due time after the last one whose run succeeded.
 func (s scheduleProgress) nextDueTime() dueTime {
 	schedule, err := job.ParseSchedule(s.definition)
 	if err != nil {

@@ -25,7 +25,7 @@ func (s *Server) ListCalls(
 		return nil, err
 	}
 	calls, err := leaderAPI{s}.ListUnfinished(ctx, selection, page)
-	return pageResponse(&wire.ListCallsResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
+	return responseOrError(&wire.ListCallsResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
 }
 
 // CancelCalls cancels the calls of a function that wait for their first attempt or for a retry.
@@ -37,7 +37,7 @@ func (s *Server) CancelCalls(
 		return nil, err
 	}
 	count, err := leaderAPI{s}.CancelWaiting(ctx, selection, page)
-	return pageResponse(&wire.CancelCallsResponse{Count: count, Code: cursorStatusCode(err)}, err)
+	return responseOrError(&wire.CancelCallsResponse{Count: count, Code: cursorStatusCode(err)}, err)
 }
 
 // ListDead lists dead letters, newest first.
@@ -50,7 +50,7 @@ func (s *Server) ListDead(
 	}
 	calls, err := leaderAPI{s}.ListDeadLetters(ctx, r.Msg.GetFunction(),
 		httpapi.Page{After: cursorID, Limit: r.Msg.GetLimit()})
-	return pageResponse(&wire.ListDeadResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
+	return responseOrError(&wire.ListDeadResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
 }
 
 // Redrive puts dead letters back into the queue.
@@ -62,7 +62,7 @@ func (s *Server) Redrive(
 		return nil, err
 	}
 	count, err := leaderAPI{s}.RedriveDead(ctx, r.Msg.GetFunction(), id)
-	return pageResponse(&wire.RedriveResponse{Count: count}, err)
+	return responseOrError(&wire.RedriveResponse{Count: count}, err)
 }
 
 // Purge deletes dead letters.
@@ -74,7 +74,7 @@ func (s *Server) Purge(
 		return nil, err
 	}
 	count, err := leaderAPI{s}.PurgeDead(ctx, r.Msg.GetFunction(), id)
-	return pageResponse(&wire.PurgeResponse{Count: count}, err)
+	return responseOrError(&wire.PurgeResponse{Count: count}, err)
 }
 
 // selectionRequest is a request that selects calls.
@@ -110,6 +110,8 @@ func parseOptionalCallID(raw []byte) (raftcmd.ID, error) {
 	return parseCallID(raw)
 }
 
+// cursorStatusCode returns CODE_NOT_FOUND if err means that the page cursor is unknown, and otherwise
+// CODE_OK.
 func cursorStatusCode(err error) wire.Code {
 	if errors.Is(err, httpapi.ErrUnknownCursor) {
 		return wire.Code_CODE_NOT_FOUND
@@ -117,9 +119,9 @@ func cursorStatusCode(err error) wire.Code {
 	return wire.Code_CODE_OK
 }
 
-// pageResponse returns msg unless err is a failure. An unknown page cursor does not count as a failure,
+// responseOrError returns msg unless err is a failure. An unknown page cursor does not count as a failure,
 // because msg reports it in its Code field.
-func pageResponse[T any](msg *T, err error) (*connect.Response[T], error) {
+func responseOrError[T any](msg *T, err error) (*connect.Response[T], error) {
 	if err != nil && !errors.Is(err, httpapi.ErrUnknownCursor) {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (su *submission) refuseOverQuota() {
 				continue
 			}
 			previousWasRefused = false
-			if reason, detail := checker.checkCommand(c); detail != "" {
+			if reason, detail := checker.admitCommand(c); detail != "" {
 				origin := su.origins[i]
 				su.refuseOps(origin.firstOp, origin.opCount, wire.Code_CODE_FULL, detail)
 				for j := range origin.opCount {
@@ -59,7 +59,8 @@ func (su *submission) refuseOverQuota() {
 	})
 }
 
-// quotaOf returns SharePercent of limit, or 0 if no quota applies.
+// quotaOf returns the part of limit that one function, or all anonymous external callers together, may use:
+// SharePercent percent of it. It returns 0 if no quota applies.
 func (c *Config) quotaOf(limit uint64) uint64 {
 	if p := c.SharePercent; limit > 0 && p > 0 && p < 100 {
 		return max(1, limit/100*p+limit%100*p/100)
@@ -103,8 +104,8 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 	}
 }
 
-// anonymousLimit returns a function's limit for anonymous external calls. The last tenth of the quota is
-// reserved for other functions and for callers with an API key, so anonymous callers cannot shut them out.
+// anonymousLimit returns how much of a function's quota anonymous external calls may fill. The last tenth is
+// reserved for internal callers and callers with an API key, so anonymous callers cannot shut them out.
 func anonymousLimit(quota fsm.Usage) fsm.Usage {
 	return fsm.Usage{
 		Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10,
@@ -129,9 +130,9 @@ func (a *quotaChecker) batchFitsAllLimits(commands []raftcmd.Command) bool {
 		fits(a.totalUsage.Bytes, bytes, strictest.Bytes) && fits(a.totalUsage.Keys, 2*commandCount, strictest.Keys)
 }
 
-// checkCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
+// admitCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
 // admitted.
-func (a *quotaChecker) checkCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
+func (a *quotaChecker) admitCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
 	limit := a.config.MaxUnfinishedCalls
 	isQueueFull := limit > 0 && a.totalUsage.Calls >= limit
 	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && isQueueFull { // refuse before the caller uploads the rest

@@ -13,7 +13,7 @@ import (
 // plus the space that calls already use.
 func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	t.Parallel()
-	const freeBytes = 1000 // bytes, with nothing in the queue
+	const freeBytes = 1000 // free disk space while the queue is empty
 	m := fsm.New()
 	raftIndex, usedBytes := uint64(0), int64(0)
 	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
@@ -26,7 +26,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		}
 		checker.quota = checker.computeQuota(freeBytes - usedBytes)
 		passedFastCheck := checker.batchFitsAllLimits([]raftcmd.Command{c})
-		reason, detail = checker.checkCommand(c)
+		reason, detail = checker.admitCommand(c)
 		if detail != "" {
 			if passedFastCheck {
 				t.Errorf("%d bytes of %s passed fitsEveryLimit but were refused", size, function)
@@ -65,10 +65,10 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		quota: fsm.Usage{Bytes: 500},
 	}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
-	if _, detail := checker.checkCommand(large); detail != "" {
+	if _, detail := checker.admitCommand(large); detail != "" {
 		t.Error(detail)
 	}
-	if _, detail := checker.checkCommand(large); detail == "" {
+	if _, detail := checker.admitCommand(large); detail == "" {
 		t.Error("one batch exceeded the quota")
 	}
 }
@@ -76,7 +76,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 // A call of a few bytes can have a response of 1 MiB, which its caller can ask to keep for a week.
 func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	t.Parallel()
-	const freeBytes = 1000 // bytes, with nothing in the queue
+	const freeBytes = 1000 // free disk space while the queue is empty
 	m := fsm.New()
 	raftIndex, usedBytes := uint64(0), int64(0)
 	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})

@@ -78,6 +78,8 @@ type longPollWaiters struct {
 	count int
 }
 
+// add registers a long poll for id. The caller must call stop when it is done. ok is false if maxLongPolls
+// are already pending.
 func (w *longPollWaiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

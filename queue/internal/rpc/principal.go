@@ -7,12 +7,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// principal is the caller of a request about jobs, as identified by the edge that received it.
+// principal is the caller of a request about jobs, as identified by the edge that received it. The kind
+// CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY one with an API key.
 type principal struct {
 	kind           wire.CallerKind
 	namespaceScope *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
 }
 
+// principalOf returns the caller of a request. Neighbor is the protocol's name for the caller's namespaces.
 func principalOf(request interface {
 	GetCallerKind() wire.CallerKind
 	GetNeighbor() *wire.JobNeighbor
@@ -21,9 +23,9 @@ func principalOf(request interface {
 	return principal{request.GetCallerKind(), request.GetNeighbor()}
 }
 
-// accessTo returns how the caller is classified for one job, which can depend on the job's namespace.
+// classifyForJob returns how the caller is classified for one job, which can depend on the job's namespace.
 // jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
-func (p principal) accessTo(
+func (p principal) classifyForJob(
 	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
 ) (kind wire.CallerKind, visible bool) {
 	// NamespacesApart means that namespaces are isolated from each other.
@@ -58,7 +60,7 @@ func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) s
 	if err != nil {
 		return ""
 	}
-	kind, visible := caller.accessTo(catalog, findJobConfig(catalog, name))
+	kind, visible := caller.classifyForJob(catalog, findJobConfig(catalog, name))
 	if !visible || configuration.Visibility == job.Private && jobPermissionsOf(kind) == job.ExternalCaller {
 		return ""
 	}
@@ -82,7 +84,7 @@ func (p principal) canSeeSchedule(
 	if jobConfig.GetName() != schedule.GetJob() {
 		jobConfig = nil // the job is gone, so its namespace is unknown
 	}
-	kind, visible := p.accessTo(catalog, jobConfig)
+	kind, visible := p.classifyForJob(catalog, jobConfig)
 	return visible && (resolvedName != "" || jobPermissionsOf(kind) != job.ExternalCaller) &&
 		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
 }

@@ -69,7 +69,7 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 				t.Errorf("%s sees %s: %v", name, job, got)
 			}
 		}
-		if kind, _ := c.caller.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.wantKindInTeamB {
+		if kind, _ := c.caller.classifyForJob(catalog, findJobConfig(catalog, "b-public")); kind != c.wantKindInTeamB {
 			t.Errorf("%s counts as %v", name, kind)
 		}
 	}

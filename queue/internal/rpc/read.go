@@ -33,7 +33,7 @@ func (s *Server) GetCall(
 	if !exists {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
-	resp := &wire.GetCallResponse{Call: s.describeCall(call)}
+	resp := &wire.GetCallResponse{Call: s.toWireCall(call)}
 	if r.Msg.GetWithRequest() {
 		resp.Request = s.loadRequest(call)
 	}
@@ -61,12 +61,12 @@ const (
 	maxListReadBytes = 32 << 20
 )
 
-// describeCalls converts calls for a list, each with a preview of its request.
-func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
+// toWireCallsWithPreview converts calls for a list, each with a preview of its request.
+func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 	described := make([]*wire.Call, len(calls))
 	remainingBytes := maxListReadBytes
 	for i, c := range calls {
-		described[i] = s.describeCall(c)
+		described[i] = s.toWireCall(c)
 		remainingBytes -= int(c.PayloadSize)
 		if remainingBytes >= 0 {
 			request := s.loadRequest(c)
@@ -77,6 +77,7 @@ func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
 	return described
 }
 
+// lookupCall confirms the leadership and returns the up-to-date call. ok is false if there is no such call.
 func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -87,7 +88,7 @@ func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok 
 	return c, ok, nil
 }
 
-func (s *Server) describeCall(c fsm.Call) *wire.Call {
+func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 	maxAttempts := c.MaxAttempts
 	if maxAttempts == 0 {
 		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet, so use the current configuration
@@ -121,10 +122,11 @@ func (s *Server) GetResult(
 	case !ok:
 		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
-	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
+	resp := &wire.GetResultResponse{Call: s.toWireCall(call)}
 	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.ResponseExpiresUnixMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}
+	// Answer is the protocol's name for the function's stored response.
 	resp.Answer, err = s.config.Node.Payload(call.ResponseSeq)
 	if err != nil {
 		var current fsm.Call

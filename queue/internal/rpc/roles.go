@@ -86,6 +86,7 @@ func (su *submission) isSessionNameTaken(request *wire.OpenSession) (isTaken boo
 // roleInterceptor rejects calls of procedures that rolesByProcedure does not allow for the client's role.
 type roleInterceptor struct{}
 
+// rolesByProcedure lists the roles that may call each RPC. An RPC that is not listed is denied to all.
 var rolesByProcedure = map[string][]string{
 	wireconnect.QueueServiceSubmitProcedure:      {RoleEdge, RoleScaler}, // see also roleOfOp
 	wireconnect.QueueServiceDeliverProcedure:     {RoleEdge},

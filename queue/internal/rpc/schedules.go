@@ -59,7 +59,7 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.accessTo(catalog,
+		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.classifyForJob(catalog,
 			findJobConfig(catalog, sched.GetJob()))
 		if !visible {
 			return jobNotFound(sched.GetJob())
@@ -174,6 +174,7 @@ func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.O
 	return nil
 }
 
+// admitScheduleDeletion returns a refusal unless the schedule exists and the caller may see it.
 func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResult) {
 	isVisible := false
 	s.config.Node.View(func(m *fsm.Machine) {
@@ -236,7 +237,7 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 		return refusal, nil
 	}
 	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: sched.GetJob(), CallerKind: sched.GetCallerKind()}
-	refusal = s.admitRun(catalog, fire.GetRun(), schedule.Request, scheduleCaller(sched))
+	refusal = s.admitRun(catalog, fire.GetRun(), schedule.Request, schedulePermissions(sched))
 	switch {
 	case refusal.GetCode() == wire.Code_CODE_NOT_FOUND:
 		refusal.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
@@ -252,9 +253,9 @@ func missingJobDetail(sched *wire.JobSchedule) string {
 	return "there is no job " + sched.GetJob() + " any more"
 }
 
-// scheduleCaller returns the permissions with which a schedule starts runs. Configured means that the
+// schedulePermissions returns the permissions with which a schedule starts runs. Configured means that the
 // schedule comes from the job's configuration, not from an API caller.
-func scheduleCaller(sched *wire.JobSchedule) job.Caller {
+func schedulePermissions(sched *wire.JobSchedule) job.Caller {
 	if sched.GetConfigured() {
 		return job.ConfigurationOwner
 	}
@@ -296,15 +297,16 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 			configurations[name] = configuration
 		}
 		schedule, err := job.ParseSchedule(sched.GetSchedule())
-		if err == nil && configuration.NumberParallelJob == 0 { // only the zero Configuration has 0 here
+		if err == nil && configuration.NumberParallelJob == 0 { // a valid configuration never has 0, so the job is gone
 			err = errors.New(missingJobDetail(sched))
 		}
 		if err == nil {
-			_, err = configuration.NewRun(schedule.Request, scheduleCaller(sched))
+			_, err = configuration.NewRun(schedule.Request, schedulePermissions(sched))
 		}
 		if err != nil {
 			sched.Problem = err.Error()
 		}
+		// Since is the schedule's start time. It is shown only while it lies in the future.
 		schedule.Since = ""
 		if sched.GetLastUnixMs() > time.Now().UnixMilli() {
 			schedule.Since = time.UnixMilli(sched.GetLastUnixMs()).UTC().Format(time.RFC3339)

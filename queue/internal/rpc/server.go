@@ -125,9 +125,11 @@ type Config struct {
 	Name       string // this node's name
 	Node       Node
 	Dispatcher Dispatcher
-	Table      *table.Table
-	Names      *naming.Resolver
-	Tokens     map[string]string // by role
+	// Table is this node's copy of the function table.
+	Table *table.Table
+	// Names converts between the public names of functions and the names under which their calls are stored.
+	Names *naming.Resolver
+	Tokens/*→TokensByRole*/ map[string]string
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
 	WorkerFunctionRetention time.Duration
 	// MaxDepartedNames limits, per API key owner, the function names that are retained after their last
@@ -144,8 +146,8 @@ type Config struct {
 	// MaxUploadBytes limits the total size of uploaded bodies whose calls are not accepted yet. 0 means no
 	// limit.
 	MaxUploadBytes uint64
-	// StatsBytes limits the memory for statistics. 0 disables them.
-	StatsBytes int64
+	// MaxStatsBytes limits the memory for statistics. 0 disables them.
+	StatsBytes/*→MaxStatsBytes*/ int64
 	// Data holds the limits for values and files.
 	Data dataapi.Limits
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see

@@ -34,7 +34,7 @@ func (s *Server) Submit(
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	batch := submission{
-		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)),
+		server: s, role: role, receivedAt: time.Now(), results: make([]*wire.OpResult, len(ops)),
 		commands: make([]raftcmd.Command, 0, len(ops)), origins: make([]commandOrigin, 0, len(ops)),
 	}
 	defer batch.releaseReservations()
@@ -69,7 +69,7 @@ func (s *Server) Submit(
 type submission struct {
 	server                  *Server
 	role                    string // the client's role
-	now                     time.Time
+	receivedAt              time.Time
 	results                 []*wire.OpResult // one per operation
 	commands                []raftcmd.Command
 	origins                 []commandOrigin // one per command
@@ -88,9 +88,11 @@ type submission struct {
 // the command that starts the call's first attempt; that grant has opCount 0.
 type commandOrigin struct {
 	firstOp, opCount int
-	isCallback       bool
-	reservation      *dispatch.Reservation // for a grant, until it is passed to Dispatcher.CompleteReservation
-	dataWrite        *dataapi.PreparedWrite
+	// isCallback is set if the command stems from a function's callback, which reports an attempt's result.
+	isCallback  bool
+	reservation *dispatch.Reservation // for a grant, until it is passed to Dispatcher.CompleteReservation
+	// dataWrite is set for a write of the /data API, and builds its response.
+	dataWrite *dataapi.PreparedWrite
 }
 
 // addOp turns the operation at opIndex into a command or a refusal. It returns how many operations it
@@ -162,6 +164,7 @@ func (su *submission) addCommand(c raftcmd.Command, o commandOrigin) {
 	su.origins = append(su.origins, o)
 }
 
+// refuseOps sets the result of count operations, starting at opIndex, to the given failure.
 func (su *submission) refuseOps(opIndex, count int, code wire.Code, detail string) {
 	for j := range count {
 		su.results[opIndex+j] = &wire.OpResult{Code: code, Detail: detail}
@@ -298,7 +301,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 			return options, fmt.Sprintf("%s is %d ms, at most %s is allowed", option.fieldName, option.ms, option.limit)
 		}
 	}
-	now := su.now.UnixMilli()
+	now := su.receivedAt.UnixMilli()
 	if ms := a.GetDelayMs(); ms > 0 {
 		options.NotBeforeUnixMs = su.stateClockUnixMs() + int64(ms)
 	}
@@ -327,7 +330,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 func (su *submission) stateClockUnixMs() int64 {
 	if su.cachedStateClockUnixMs == 0 {
 		su.server.config.Node.View(func(m *fsm.Machine) {
-			su.cachedStateClockUnixMs = max(m.NowUnixMs(), su.now.UnixMilli())
+			su.cachedStateClockUnixMs = max(m.NowUnixMs(), su.receivedAt.UnixMilli())
 		})
 	}
 	return su.cachedStateClockUnixMs
@@ -383,6 +386,7 @@ func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex
 
 const noAttemptDetail = "no try of this call of this function is under way"
 
+// addActivity adds the command that records when functions were last active.
 func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {
 	list := make([]raftcmd.Activity, 0, len(a.GetActivities()))
 	for _, activity := range a.GetActivities() {
@@ -390,7 +394,7 @@ func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {
 			return
 		}
 		age := time.Duration(min(activity.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-		list = append(list, raftcmd.Activity{Function: activity.GetFunction(), AtUnixMs: su.now.Add(-age).UnixMilli()})
+		list = append(list, raftcmd.Activity{Function: activity.GetFunction(), AtUnixMs: su.receivedAt.Add(-age).UnixMilli()})
 	}
 	su.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{firstOp: opIndex, opCount: 1})
 }
@@ -401,7 +405,7 @@ func (su *submission) addScaleOverride(o *wire.SetScale, opIndex int) {
 	}
 	duration := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
 	su.addCommand(raftcmd.SetOverride{
-		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: su.now.Add(duration).UnixMilli(),
+		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: su.receivedAt.Add(duration).UnixMilli(),
 	}, commandOrigin{firstOp: opIndex, opCount: 1})
 }
 
@@ -411,7 +415,7 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 	for i, o := range su.origins {
 		if o.reservation != nil {
 			su.origins[i].reservation = nil
-			// Run returns the first attempt to the submitting edge.
+			// The Run field carries the grant, which assigns the first attempt to the submitting edge.
 			su.results[o.firstOp].Run = su.server.config.Dispatcher.CompleteReservation(o.reservation, &results[i])
 			continue
 		}
@@ -439,6 +443,7 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 	}
 }
 
+// failProposedOps sets the result of every operation that has a command in the batch to the given failure.
 func (su *submission) failProposedOps(c wire.Code, detail string) {
 	for _, o := range su.origins {
 		su.refuseOps(o.firstOp, o.opCount, c, detail)

@@ -26,7 +26,7 @@ func (s *Server) Work(
 	var unknownActive, queued, requested []*wire.JobRun
 	positions := map[*wire.JobRun]int{} // position of each queued run within its job
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		requestedIDs := r.Msg.GetAlso() // the runs that the scaler knows
+		requestedIDs := r.Msg.GetAlso() // Also lists the runs that the scaler knows
 		isKnownToScaler := make(map[raftcmd.ID]bool, len(requestedIDs))
 		for _, id := range requestedIDs {
 			if len(id) != len(raftcmd.ID{}) || isKnownToScaler[raftcmd.ID(id)] {
@@ -61,7 +61,7 @@ func (s *Server) Work(
 	slices.SortFunc(queued, func(a, b *wire.JobRun) int {
 		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
 	})
-	cachedIDs := r.Msg.GetRead() // the runs whose payload the scaler already has
+	cachedIDs := r.Msg.GetRead() // Read lists the runs whose payload the scaler already has
 	isCachedByScaler := make(map[string]bool, len(cachedIDs))
 	for _, id := range cachedIDs {
 		isCachedByScaler[string(id)] = true

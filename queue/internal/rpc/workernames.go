@@ -41,7 +41,8 @@ func (n *workerNameTracker) recordClaim(name string) {
 	}
 }
 
-// swapClaims replaces the recorded claims and returns the previous ones.
+// swapClaims replaces the recorded claims with next and returns the previous ones. If next is nil, claims are
+// no longer recorded.
 func (n *workerNameTracker) swapClaims(next map[string]bool) map[string]bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -62,7 +63,8 @@ func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 	return n.ownersOverQuota[owner]
 }
 
-// OnFunctionChanged must be called for each change to the function table. It never blocks.
+// OnFunctionChanged records that a workload has claimed a name, which workers may then no longer use. It must
+// be called for each change to the function table, and never blocks.
 func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		s.workerNames.recordClaim(e.Record.GetName())

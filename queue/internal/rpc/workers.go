@@ -42,7 +42,7 @@ func (s *Server) ChangeWorkers(
 			return nil, s.toRPCError(err)
 		}
 		for i, result := range results[len(results)-len(plan.joinIndexes):] {
-			// Count holds a verdict
+			// For a join, the state machine returns its verdict in the Count field.
 			plan.response.Verdicts[plan.joinIndexes[i]] = wire.WorkerVerdict(result.Count)
 			if result.Code != fsm.OK {
 				plan.response.NotNow = result.Detail
@@ -81,6 +81,8 @@ type workerPlan struct {
 	joinIndexes []int                 // for each join command, its index in the request
 }
 
+// build fills in the plan from the state in m: first a command that removes workers, then a command or a
+// refusal for each join.
 func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	state := fsm.StateOf[*workerfsm.State](m)
 	removals := workerfsm.RemoveOrphansCommand(m) // workers of a dead edge must not cause a refusal

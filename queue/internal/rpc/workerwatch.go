@@ -27,7 +27,7 @@ type workerWatchers struct {
 	mu             sync.Mutex
 	activeWatches  int
 	lastResponseAt time.Time     // when the last watch returned
-	namespace      string        // the namespace of SlimFaas, as reported by scalers
+	homeNamespace  string        // the namespace of SlimFaas, as reported by scalers
 	changed        chan struct{} // closed on the next change; nil if there is no waiter
 	isLeader       bool
 	isStopping     bool
@@ -54,14 +54,15 @@ func (w *workerWatchers) nextChange() (changed <-chan struct{}, isServing bool) 
 	return w.changed, w.isLeader && !w.isStopping
 }
 
-// awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchReconnectDelay for one.
+// awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchReconnectDelay for one. It
+// also returns the namespace of SlimFaas, as last reported by a scaler.
 func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, isWatching bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWatchReconnectDelay)
 	defer cancel()
 	for {
 		changed, _ := w.nextChange()
 		w.mu.Lock()
-		namespace, isWatching = w.namespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
+		namespace, isWatching = w.homeNamespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
 		w.mu.Unlock()
 		if isWatching {
 			return namespace, true
@@ -124,11 +125,12 @@ func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 func (s *Server) WatchWorkers(
 	ctx context.Context, r *connect.Request[wire.WatchWorkersRequest],
 ) (*connect.Response[wire.WatchWorkersResponse], error) {
+	// Read nothing: this only confirms the leadership.
 	if err := (leaderAPI{s}).ReadState(ctx, func(*fsm.Machine) {}); err != nil {
 		return nil, err
 	}
 	w := &s.workerWatchers
-	w.updateAndNotify(func() { w.activeWatches, w.namespace = w.activeWatches+1, r.Msg.GetNamespace() })
+	w.updateAndNotify(func() { w.activeWatches, w.homeNamespace = w.activeWatches+1, r.Msg.GetNamespace() })
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -138,7 +140,7 @@ func (s *Server) WatchWorkers(
 		}
 	}()
 	waitMs := min(r.Msg.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))
-	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond) // the wait is bounded
+	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond)
 	defer timeout.Stop()
 	for {
 		changed, isServing := w.nextChange()

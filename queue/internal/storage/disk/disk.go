@@ -67,8 +67,8 @@ func (l Limits) Validate() error {
 // Space is the usage of a file system.
 type Space struct {
 	UsedPercent float64 // percent of the space available to unprivileged processes
-	FreeBytes   int64   // bytes
-	TotalBytes  int64   // bytes
+	FreeBytes   int64
+	TotalBytes  int64
 }
 
 // Stat returns the usage of the file system that contains dir.
@@ -105,7 +105,7 @@ type Disk struct {
 	mu           sync.Mutex // guards the fields below and the ballast file
 	space        Space
 	level        Level
-	ballastBytes int64 // current size in bytes
+	ballastBytes int64
 }
 
 // NewDisk checks the usage once and reserves the ballast if there is enough space. stat is Stat, except in
@@ -195,6 +195,7 @@ func (d *Disk) WriteUsingBallast(write func() error) error {
 	return nil
 }
 
+// releaseAllBallast deletes the ballast, and reports whether that freed any space.
 func (d *Disk) releaseAllBallast() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -23,7 +23,7 @@ func dropPageCache(root *os.Root, path string) error {
 	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 		return err
 	}
-	lostRanges, err := findLostRanges(f)
+	lostRanges, err := findUnreadableUnallocatedRanges(f)
 	if err != nil || len(lostRanges) == 0 {
 		return err
 	}
@@ -33,11 +33,11 @@ func dropPageCache(root *os.Root, path string) error {
 	return nil
 }
 
-// findLostRanges returns the blocks of an evicted file whose first write failed. Some kernels leave such a
-// block marked for delayed allocation in ext4, and fail every read of it with EIO until the next mount.
-// Nothing was ever stored for it. An unreadable block that is allocated on disk is not included, and remains
-// an error for its reader.
-func findLostRanges(f *os.File) ([]byteRange, error) {
+// findUnreadableUnallocatedRanges returns the blocks of an evicted file whose first write failed. Some
+// kernels leave such a block marked for delayed allocation in ext4, and fail every read of it with EIO until
+// the next mount. Nothing was ever stored for it. An unreadable block that is allocated on disk is not
+// included, and remains an error for its reader.
+func findUnreadableUnallocatedRanges(f *os.File) ([]byteRange, error) {
 	delayedRanges, err := findDelayedAllocations(f)
 	if err != nil {
 		return nil, err

@@ -23,8 +23,8 @@ type WriteWatch struct {
 
 // Slot tracks one writer, which has at most one write in progress.
 type Slot struct {
-	watch     *WriteWatch
-	startedAt atomic.Int64 // nanoseconds after WriteWatch.createdAt, plus one; 0 if idle
+	watch          *WriteWatch
+	startedAtNanos atomic.Int64 // nanoseconds after WriteWatch.createdAt, plus one; 0 if idle
 }
 
 // NewWriteWatch returns a WriteWatch with one slot for each writer.
@@ -42,8 +42,8 @@ func (w *WriteWatch) Slot(i int) *Slot { return w.slots[i] }
 // TrackWrite calls f and tracks it as a write in progress.
 func (s *Slot) TrackWrite(f func() error) error {
 	rest.MarkActive() // An idle process lowers GOMAXPROCS. Restore it, because the write blocks a thread.
-	s.startedAt.Store(int64(time.Since(s.watch.createdAt)) + 1)
-	defer s.startedAt.Store(0)
+	s.startedAtNanos.Store(int64(time.Since(s.watch.createdAt)) + 1)
+	defer s.startedAtNanos.Store(0)
 	return f()
 }
 
@@ -51,7 +51,7 @@ func (s *Slot) TrackWrite(f func() error) error {
 func (w *WriteWatch) OldestWriteAge() (oldestAge time.Duration) {
 	now := time.Since(w.createdAt)
 	for _, s := range w.slots {
-		if startedAt := s.startedAt.Load(); startedAt != 0 {
+		if startedAt := s.startedAtNanos.Load(); startedAt != 0 {
 			oldestAge = max(oldestAge, now-time.Duration(startedAt-1))
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // arenaChunkSize is the minimum size of an arena's allocations, in bytes.
 const arenaChunkSize = 1 << 20
 
-// arena holds the values written in one transaction, which bbolt references until it commits. The next
-// transaction reuses as many chunks as this one needed.
+// arena is a chunked allocator for the values written in one transaction, which bbolt references until it
+// commits. The next transaction reuses as many chunks as this one needed.
 type arena struct {
 	chunks     [][]byte
 	usedChunks int // number of chunks in use; only the last has free space

@@ -36,6 +36,7 @@ const (
 	// A block is dissolved when less than 1/sparseBlockRatio of its bytes are live.
 	sparseBlockRatio = 4
 
+	// Sizes in bytes of a block's value count, and of one index entry (sequence number and end offset).
 	blockCountSize = 4
 	blockEntrySize = 12
 )
@@ -44,8 +45,9 @@ const (
 type blockLayout struct {
 	bucket                               fsm.Bucket // holds the standalone values
 	blocksBucketName, liveBitsBucketName []byte
-	blocksChecksumID                     fsm.Bucket // stand for the two buckets above in checksums
-	liveBitsChecksumID                   fsm.Bucket
+	// blocksChecksumID and liveBitsChecksumID identify the two buckets above in checksums.
+	blocksChecksumID   fsm.Bucket
+	liveBitsChecksumID fsm.Bucket
 }
 
 var (
@@ -116,7 +118,7 @@ type block struct {
 	valueArea    []byte
 }
 
-func (l blockLayout) readBlock(key, value []byte) (block, error) {
+func (l blockLayout) parseBlock(key, value []byte) (block, error) {
 	errDamaged := fmt.Errorf("checking the block at %x: %w", key, ErrDamaged)
 	if len(value) < blockCountSize {
 		return block{}, errDamaged
@@ -179,7 +181,7 @@ func (l blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok 
 	if key == nil {
 		return block{}, 0, false, nil
 	}
-	if b, err = l.readBlock(key, value); err != nil {
+	if b, err = l.parseBlock(key, value); err != nil {
 		return block{}, 0, false, err
 	}
 	i, ok = b.find(seq)
@@ -243,7 +245,7 @@ func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) 
 	cursor := l.standaloneBucket(tx).Cursor()
 	standaloneKey, stored := cursor.First()
 	err := tx.Bucket(l.blocksBucketName).ForEach(func(key, value []byte) error {
-		b, err := l.readBlock(key, value)
+		b, err := l.parseBlock(key, value)
 		if err != nil {
 			return err
 		}
@@ -363,7 +365,7 @@ func (l blockLayout) seqAfterBlocks(blocks *bbolt.Bucket) (uint64, error) {
 	if key == nil {
 		return 0, nil
 	}
-	b, err := l.readBlock(key, value)
+	b, err := l.parseBlock(key, value)
 	if err != nil {
 		return 0, err
 	}

@@ -51,7 +51,7 @@ func (m *payloadModel) commitRandomLayer() {
 		m.live[seq] = payload
 		delete(m.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
-		if m.log != nil && m.rand.IntN(8) > 0 { // the rest stand for stored responses, which have no source in the log
+		if m.log != nil && m.rand.IntN(8) > 0 { // the others model stored responses, which are not in the log
 			op.LogLocation = fsm.LogLocation{Index: m.index, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
@@ -75,11 +75,11 @@ func (m *payloadModel) commitRandomLayer() {
 	}
 	seqs := slices.Sorted(maps.Keys(m.live))
 	switch m.rand.IntN(4) {
-	case 0: // the oldest, as a queue does
+	case 0: // delete the oldest, as a queue does
 		for _, seq := range seqs[:m.rand.IntN(len(seqs)+1)] {
 			remove(seq)
 		}
-	case 1: // nearly all, which leaves sparse blocks
+	case 1: // delete nearly all, which leaves sparse blocks
 		for _, seq := range seqs {
 			if m.rand.IntN(10) > 0 {
 				remove(seq)
@@ -125,6 +125,7 @@ func (l walAdapter) ReadData(index uint64, offset uint32, part []byte) error {
 	return err
 }
 
+// memoryNewestStore is an in-memory wal.NewestSegmentStore.
 type memoryNewestStore struct{ first uint64 }
 
 func (n *memoryNewestStore) Load() (uint64, error)    { return n.first, nil }
@@ -171,7 +172,7 @@ func (m *payloadModel) checkStore() (blocks int) {
 	err := m.store.db.View(func(tx *bbolt.Tx) error {
 		payloadCount, last := 0, uint64(0)
 		err := tx.Bucket(payloadLayout.blocksBucketName).ForEach(func(key, value []byte) error {
-			b, err := payloadLayout.readBlock(key, value)
+			b, err := payloadLayout.parseBlock(key, value)
 			if err != nil {
 				return err
 			}
@@ -202,7 +203,7 @@ func (m *payloadModel) checkStore() (blocks int) {
 		payloadCount += tx.Bucket(bucketNames[fsm.BucketPayload]).Stats().KeyN
 		referencedBytes := int64(0)
 		err = errors.Join(err, tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
-			list, err := readReferences(key, stored)
+			list, err := parseReferenceList(key, stored)
 			if err != nil {
 				return err
 			}
@@ -297,7 +298,7 @@ func TestBlockCorruptionIsDetected(t *testing.T) {
 	for bit := range len(good) * 8 {
 		value := bytes.Clone(good)
 		value[bit/8] ^= 1 << (bit % 8)
-		b, err := payloadLayout.readBlock(key, value)
+		b, err := payloadLayout.parseBlock(key, value)
 		if err != nil {
 			continue
 		}
@@ -316,11 +317,11 @@ func TestBlockCorruptionIsDetected(t *testing.T) {
 		}
 	}
 	for size := range len(good) {
-		if _, err := payloadLayout.readBlock(key, good[:size]); err == nil {
+		if _, err := payloadLayout.parseBlock(key, good[:size]); err == nil {
 			t.Fatalf("the first %d bytes of %d are a block", size, len(good))
 		}
 	}
-	if _, err := payloadLayout.readBlock(seqKey(8), good); !errors.Is(err, ErrDamaged) {
+	if _, err := payloadLayout.parseBlock(seqKey(8), good); !errors.Is(err, ErrDamaged) {
 		t.Errorf("block under the wrong key: %v", err)
 	}
 }
@@ -381,7 +382,7 @@ func BenchmarkWriteLayer(b *testing.B) {
 			l.put(fsm.Op{Bucket: fsm.BucketPayload, Key: key, Value: payload})
 			l.put(fsm.Op{Bucket: fsm.BucketCall, Key: key, Value: record})
 		}
-		l.index = seq
+		l.appliedIndex = seq
 		if err := s.writeLayer(l); err != nil {
 			b.Fatal(err)
 		}
@@ -484,7 +485,7 @@ func BenchmarkWriteRecords(b *testing.B) {
 						l.put(fsm.Op{Bucket: bucket, Key: seqKey(seq - 3*calls)})
 					}
 				}
-				l.index = seq
+				l.appliedIndex = seq
 				if err := s.writeLayer(l); err != nil {
 					b.Fatal(err)
 				}

@@ -68,6 +68,7 @@ func entryAt(index uint64) raftcmd.Batch {
 	return b
 }
 
+// callIDAt returns the ID of call i in the log entry at index.
 func callIDAt(index, i uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[:8], index)
 	binary.BigEndian.PutUint64(id[8:], i)

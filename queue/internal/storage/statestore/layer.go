@@ -33,10 +33,10 @@ const opOverheadBytes = 40
 
 // layer is an in-memory write buffer. It holds the latest value of each key, or nil if the key was deleted.
 type layer struct {
-	bySeq     [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
-	byName    [fsm.NumBuckets]map[string][]byte // for all other keys
-	sizeBytes int
-	index     uint64 // log index of the state including this layer; 0 if empty
+	bySeq        [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
+	byName       [fsm.NumBuckets]map[string][]byte // for all other keys
+	sizeBytes    int
+	appliedIndex uint64 // log index of the state including this layer; 0 if empty
 }
 
 func newLayer() *layer { return &layer{} }
@@ -71,19 +71,19 @@ func (l *layer) get(b fsm.Bucket, key []byte) (value []byte, found bool) {
 // runWriter writes layers to the file until the store is closed or a write fails.
 func (s *Store) runWriter() {
 	for {
-		l := s.awaitSealedLayer()
+		l := s.awaitAndSealLayer()
 		if l == nil {
 			return
 		}
 		err := s.writeLayerFunc(l)
-		for disk.IsFull(err) && s.waitToRetry() {
+		for disk.IsFull(err) && s.sleepUnlessStopping() {
 			err = s.writeLayerFunc(l)
 		}
 		s.mu.Lock()
 		if err != nil {
-			s.err = fmt.Errorf("writing the state up to %d: %w", l.index, err)
+			s.err = fmt.Errorf("writing the state up to %d: %w", l.appliedIndex, err)
 		} else {
-			s.sealed, s.durableIndex = nil, l.index
+			s.sealed, s.durableIndex = nil, l.appliedIndex
 		}
 		s.changed.Broadcast()
 		s.mu.Unlock()
@@ -93,11 +93,11 @@ func (s *Store) runWriter() {
 	}
 }
 
-// waitToRetry waits before retrying a write to a full disk. It returns false if the node is stopping.
+// sleepUnlessStopping waits before retrying a write to a full disk. It returns false if the node is stopping.
 //
 // A full disk is retried because a node that exited would only fail again after each restart. Any other error
 // is fatal, because it is unknown what a failed fsync has lost.
-func (s *Store) waitToRetry() bool {
+func (s *Store) sleepUnlessStopping() bool {
 	timer := time.NewTimer(diskFullRetryInterval)
 	defer timer.Stop()
 	select {
@@ -108,15 +108,15 @@ func (s *Store) waitToRetry() bool {
 	}
 }
 
-// awaitSealedLayer waits until the active layer must be written, replaces it with an empty one, and returns
+// awaitAndSealLayer waits until the active layer must be written, replaces it with an empty one, and returns
 // it. It returns nil when the store is closing and nothing is left to write.
-func (s *Store) awaitSealedLayer() *layer {
+func (s *Store) awaitAndSealLayer() *layer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
 		mustWrite := s.active.isFull() || s.flushTarget > s.durableIndex || s.closing
 		switch {
-		case mustWrite && !s.installingSnapshot && s.active.index != 0:
+		case mustWrite && !s.installingSnapshot && s.active.appliedIndex != 0:
 			s.sealed, s.active = s.active, newLayer()
 			s.changed.Broadcast()
 			return s.sealed
@@ -141,7 +141,7 @@ func (s *Store) writeLayer(l *layer) (err error) {
 				return err
 			}
 		}
-		return putMeta(tx, keyApplied, l.index)
+		return putMeta(tx, keyApplied, l.appliedIndex)
 	})
 	if err == nil {
 		s.referencedBytes.Add(w.referencedBytesDelta)
@@ -162,6 +162,8 @@ type writeTx struct {
 // maxLogIndex is higher than the index of any entry.
 const maxLogIndex = math.MaxUint64
 
+// writeBucket writes one bucket's part of a layer: the values with numeric keys, sorted, and those with other
+// keys.
 func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValues map[string][]byte) error {
 	if len(seqValues)+len(namedValues) == 0 {
 		return nil
@@ -206,15 +208,16 @@ func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	return b, putMeta(w.tx, keyVersion, fileVersionWithKinds)
 }
 
-// put stores a value, or deletes the key if the value is nil. The caller may reuse key afterwards.
-func (w *writeTx) put(b *bbolt.Bucket, bucket fsm.Bucket, key, value []byte) (err error) {
+// put stores a value in b, or deletes the key if the value is nil. checksumID identifies b in the value's
+// checksum. The caller may reuse key afterwards.
+func (w *writeTx) put(b *bbolt.Bucket, checksumID fsm.Bucket, key, value []byte) (err error) {
 	if value == nil {
 		err = b.Delete(key)
 	} else {
-		err = b.Put(key, w.arena.copyWithChecksum(bucket, key, value))
+		err = b.Put(key, w.arena.copyWithChecksum(checksumID, key, value))
 	}
 	if err != nil {
-		return fmt.Errorf("writing key %x of bucket %d: %w", key, bucket, err)
+		return fmt.Errorf("writing key %x of bucket %d: %w", key, checksumID, err)
 	}
 	return nil
 }

@@ -35,6 +35,7 @@ type RaftLog interface {
 var ErrCompacted = errors.New("the log does not have this entry")
 
 const (
+	// referenceSize is the size of an encoded reference, in bytes.
 	referenceSize = 28
 	// referencesPerList is the maximum length of a referenceList.
 	referencesPerList = 128
@@ -70,8 +71,8 @@ func appendReference(dst []byte, r reference) []byte {
 // referenceList is an encoded list of references, without its checksum.
 type referenceList []byte
 
-// readReferences verifies a stored list and returns it.
-func readReferences(key, stored []byte) (referenceList, error) {
+// parseReferenceList verifies a stored list and returns it.
+func parseReferenceList(key, stored []byte) (referenceList, error) {
 	list, err := verifyChecksum(referencesChecksumID, key, stored)
 	if err == nil && (len(list) == 0 || len(list)%referenceSize != 0) {
 		err = fmt.Errorf("references of %d bytes at %x: %w", len(list), key, ErrDamaged)
@@ -101,7 +102,7 @@ func seekReferences(c *bbolt.Cursor, seq uint64) (key []byte, list referenceList
 	if key == nil {
 		return nil, nil, nil
 	}
-	list, err = readReferences(key, stored)
+	list, err = parseReferenceList(key, stored)
 	return key, list, err
 }
 
@@ -128,7 +129,7 @@ func lastReference(tx *bbolt.Tx) (reference, error) {
 	if key == nil {
 		return reference{}, nil
 	}
-	list, err := readReferences(key, stored)
+	list, err := parseReferenceList(key, stored)
 	if err != nil {
 		return reference{}, err
 	}
@@ -240,7 +241,7 @@ func (s *Store) OldestReference() (firstIndex uint64, totalBytes int64, err erro
 		if key == nil {
 			return nil
 		}
-		list, err := readReferences(key, stored)
+		list, err := parseReferenceList(key, stored)
 		if err != nil {
 			return err
 		}
@@ -253,14 +254,14 @@ func (s *Store) OldestReference() (firstIndex uint64, totalBytes int64, err erro
 	return firstIndex, totalBytes, nil
 }
 
-// checkReferences totals the referenced bytes, and checks that the log still has the referenced entries.
-func (s *Store) checkReferences() (err error) {
+// countAndCheckReferences totals the referenced bytes, and checks that the log still has the referenced entries.
+func (s *Store) countAndCheckReferences() (err error) {
 	defer recoverBoltPanic(&err)
 	var size int64
 	var firstReferenced, lastReferenced uint64
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
-			list, err := readReferences(key, stored)
+			list, err := parseReferenceList(key, stored)
 			if err != nil {
 				return err
 			}
@@ -328,7 +329,7 @@ func (s *Store) copyBatchFromLog(upTo uint64) (hasMore bool, err error) {
 		b := tx.Bucket(bucketReferences)
 		c := b.Cursor()
 		for key, stored := c.First(); key != nil; key, stored = c.Next() {
-			list, err := readReferences(key, stored)
+			list, err := parseReferenceList(key, stored)
 			if err != nil {
 				return err
 			}

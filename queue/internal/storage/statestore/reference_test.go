@@ -181,7 +181,7 @@ func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 	model.checkStore()
 }
 
-// compactOnReadLog is a Log that calls compact just before its first read.
+// compactOnReadLog is a RaftLog that calls compact just before its first read.
 type compactOnReadLog struct {
 	RaftLog
 	hasCompacted atomic.Bool

@@ -12,28 +12,28 @@ import (
 // stores them in pages of consecutive numbers; a plain map was four times slower and needed sorting. The zero
 // value is an empty map.
 type seqMap struct {
-	pages         map[uint64]*seqPage // by seq/seqPageSize
+	pages         map[uint64]*seqPage // by seq/valuesPerPage
 	cachedPage    *seqPage            // most recently used page
 	cachedPageKey uint64
 	count         int
 }
 
 const (
-	seqPageSize = 64
+	valuesPerPage = 64
 	// seqPageBytes estimates the memory of a page.
-	seqPageBytes = seqPageSize*24 + 64
-	// pageSourcesBytes estimates the memory of a page's sources array.
-	pageSourcesBytes = seqPageSize * 16
+	seqPageBytes = valuesPerPage*24 + 64
+	// pageLogPositionsBytes estimates the memory of a page's logPositions array.
+	pageLogPositionsBytes = valuesPerPage * 16
 )
 
 type seqPage struct {
-	present uint64 // one bit for each value
-	values  [seqPageSize][]byte
-	sources *[seqPageSize]fsm.LogLocation // where each value is in the Raft log; nil until one is known
+	present      uint64 // bit i is set if values[i] has been put
+	values       [valuesPerPage][]byte
+	logPositions *[valuesPerPage]fsm.LogLocation // where each value is in the Raft log; nil until one is known
 }
 
 func (m *seqMap) findPage(seq uint64) *seqPage {
-	if key := seq / seqPageSize; m.cachedPage == nil || m.cachedPageKey != key {
+	if key := seq / valuesPerPage; m.cachedPage == nil || m.cachedPageKey != key {
 		p := m.pages[key]
 		if p == nil {
 			return nil
@@ -44,30 +44,30 @@ func (m *seqMap) findPage(seq uint64) *seqPage {
 }
 
 // put stores a value and its position in the log. It returns an estimate of the bytes that it allocated.
-func (m *seqMap) put(seq uint64, value []byte, source fsm.LogLocation) (allocatedBytes int) {
+func (m *seqMap) put(seq uint64, value []byte, logPosition fsm.LogLocation) (allocatedBytes int) {
 	p := m.findPage(seq)
 	if p == nil {
 		if m.pages == nil {
 			m.pages = map[uint64]*seqPage{}
 		}
 		p = &seqPage{}
-		key := seq / seqPageSize
+		key := seq / valuesPerPage
 		m.pages[key] = p
 		m.cachedPage, m.cachedPageKey = p, key
 		allocatedBytes = seqPageBytes
 	}
-	i := seq % seqPageSize
+	i := seq % valuesPerPage
 	if p.present&(1<<i) == 0 {
 		p.present |= 1 << i
 		m.count++
 	}
 	p.values[i] = value
-	if p.sources == nil && source != (fsm.LogLocation{}) {
-		p.sources = &[seqPageSize]fsm.LogLocation{}
-		allocatedBytes += pageSourcesBytes
+	if p.logPositions == nil && logPosition != (fsm.LogLocation{}) {
+		p.logPositions = &[valuesPerPage]fsm.LogLocation{}
+		allocatedBytes += pageLogPositionsBytes
 	}
-	if p.sources != nil {
-		p.sources[i] = source
+	if p.logPositions != nil {
+		p.logPositions[i] = logPosition
 	}
 	return allocatedBytes
 }
@@ -77,7 +77,7 @@ func (m *seqMap) get(seq uint64) (value []byte, found bool) {
 	if p == nil {
 		return nil, false
 	}
-	i := seq % seqPageSize
+	i := seq % valuesPerPage
 	return p.values[i], p.present&(1<<i) != 0
 }
 
@@ -88,9 +88,9 @@ func (m *seqMap) sorted() []seqValue {
 		p := m.pages[key]
 		for remainingBits := p.present; remainingBits != 0; remainingBits &= remainingBits - 1 {
 			i := bits.TrailingZeros64(remainingBits)
-			item := seqValue{seq: key*seqPageSize + uint64(i), value: p.values[i]}
-			if p.sources != nil {
-				item.logPosition = p.sources[i]
+			item := seqValue{seq: key*valuesPerPage + uint64(i), value: p.values[i]}
+			if p.logPositions != nil {
+				item.logPosition = p.logPositions[i]
 			}
 			values = append(values, item)
 		}

@@ -20,9 +20,9 @@ const (
 	snapshotHeaderSize = 32
 )
 
-// olderMagics mark the snapshots of earlier releases, which are also accepted. Version 3 does not pack call
+// olderSnapshotMagics mark the snapshots of earlier releases, which are also accepted. Version 3 does not pack call
 // records into blocks, and version 2 packs no values at all.
-var olderMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
+var olderSnapshotMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
 
 // ErrInvalidSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
 var ErrInvalidSnapshot = errors.New("snapshot cannot be used")
@@ -127,23 +127,25 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 // IncomingSnapshot is a snapshot being received into a separate file. After Finish, it replaces the state at
 // Store.InstallIncoming or at the next Open.
 type IncomingSnapshot struct {
-	store          *Store
-	file           *os.File
+	store *Store
+	file  *os.File
+	// checksum is the running CRC-32C of the header and state file received so far.
 	checksum       uint32
 	header         []byte
 	purpose        Purpose
 	remainingBytes int64 // bytes of the state file still expected
-	trailer        []byte
-	finished       bool
+	// trailer holds the bytes after the state file, which must be the sender's checksum.
+	trailer              []byte
+	isFinishedOrCanceled bool
 }
 
-// Receive starts receiving a snapshot. It discards any earlier one that was not installed.
-func (s *Store) Receive() (*IncomingSnapshot, error) {
+// ReceiveSnapshot starts receiving a snapshot. It discards any earlier one that was not installed.
+func (s *Store) Receive /*→ReceiveSnapshot*/ () (*IncomingSnapshot, error) {
 	f, err := os.OpenFile(s.path(incomingFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, fileMode)
 	if err != nil {
 		return nil, fmt.Errorf("making the received state's file: %w", err)
 	}
-	s.setIncoming(false)
+	s.setHasIncoming(false)
 	return &IncomingSnapshot{store: s, file: f}, nil
 }
 
@@ -174,7 +176,7 @@ func (i *IncomingSnapshot) Write(p []byte) (int, error) {
 }
 
 func (i *IncomingSnapshot) parseHeader() error {
-	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderMagics, magic) {
+	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderSnapshotMagics, magic) {
 		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.header[:8], snapshotMagic, ErrInvalidSnapshot)
 	}
 	i.purpose = Purpose(binary.BigEndian.Uint64(i.header[8:]))
@@ -189,14 +191,14 @@ func (i *IncomingSnapshot) parseHeader() error {
 // Finish verifies the snapshot and makes it durable at the given log index. The state does not change until
 // Store.InstallIncoming.
 func (i *IncomingSnapshot) Finish(index uint64) error {
-	if i.finished {
+	if i.isFinishedOrCanceled {
 		return nil
 	}
 	if len(i.header) < snapshotHeaderSize || i.remainingBytes > 0 || len(i.trailer) < checksumSize ||
 		binary.BigEndian.Uint32(i.trailer) != i.checksum {
 		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrInvalidSnapshot), i.Cancel())
 	}
-	i.finished = true
+	i.isFinishedOrCanceled = true
 	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
 		return errors.Join(fmt.Errorf("finishing the received state: %w", err), removeIfExists(i.path()))
 	}
@@ -206,7 +208,7 @@ func (i *IncomingSnapshot) Finish(index uint64) error {
 	if err := syncDir(i.store.dir); err != nil {
 		return err
 	}
-	i.store.setIncoming(true)
+	i.store.setHasIncoming(true)
 	return nil
 }
 
@@ -234,18 +236,18 @@ func (s *Store) HasIncoming() bool {
 	return s.hasIncoming
 }
 
-func (s *Store) setIncoming(finished bool) {
+func (s *Store) setHasIncoming(hasIncoming bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hasIncoming = finished
+	s.hasIncoming = hasIncoming
 }
 
 // Cancel deletes what was received. After Finish it does nothing.
 func (i *IncomingSnapshot) Cancel() error {
-	if i.finished {
+	if i.isFinishedOrCanceled {
 		return nil
 	}
-	i.finished = true
+	i.isFinishedOrCanceled = true
 	return errors.Join(i.file.Close(), removeIfExists(i.path()))
 }
 
@@ -275,13 +277,14 @@ func (s *Store) InstallIncoming() error {
 	return nil
 }
 
+// replaceFile closes the state file, replaces it with the received snapshot, and opens that.
 func (s *Store) replaceFile() (appliedIndex uint64, err error) {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
 	if err := s.db.Close(); err != nil {
 		return 0, err
 	}
-	if err := s.installIncoming(); err != nil {
+	if err := s.renameIncomingToState(); err != nil {
 		return 0, err
 	}
 	db, appliedIndex, err := openState(s.path(stateFile))
@@ -289,7 +292,7 @@ func (s *Store) replaceFile() (appliedIndex uint64, err error) {
 		return 0, err
 	}
 	s.db = db
-	return appliedIndex, s.checkReferences()
+	return appliedIndex, s.countAndCheckReferences()
 }
 
 func removeIfExists(path string) error {

@@ -64,12 +64,15 @@ const (
 )
 
 var (
+	// bucketNames holds the bbolt name of each fsm.Bucket.
 	bucketNames = func() (names [fsm.NumBuckets][]byte) {
 		for i := range names {
 			names[i] = []byte{byte(i)}
 		}
 		return names
 	}()
+	// bucketMeta holds the applied log index under keyApplied, and the file's format version under
+	// keyVersion.
 	bucketMeta = []byte("applied")
 	keyApplied = []byte("index")
 	keyVersion = []byte("version")
@@ -97,7 +100,7 @@ type Store struct {
 
 	// writeLayerFunc is writeLayer, except in tests of a full disk.
 	writeLayerFunc func(*layer) error
-	arena          arena // for writeLayer
+	arena          arena // memory for the values that writeLayer writes
 	// stopRetrying is closed to stop retrying writes to a full disk.
 	stopRetrying     chan struct{}
 	stopRetryingOnce sync.Once
@@ -124,7 +127,8 @@ type Store struct {
 	// all.
 	compactableIndex uint64
 	pendingSnapshots int
-	writer           sync.WaitGroup
+	// writer waits for the goroutine that runs runWriter.
+	writer sync.WaitGroup
 }
 
 // Open opens the state in dir, creating dir if needed. If the state's index is below minIndex, Open installs
@@ -152,11 +156,11 @@ func Open(dir string, minIndex uint64, raftLog RaftLog) (*Store, error) {
 	if err := errors.Join(removeIfExists(s.path(incomingFile)), removeIfExists(s.path(compactedFile))); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	if db, err = s.compact(db); err != nil {
+	if db, err = s.compactIfMostlyFree(db); err != nil {
 		return nil, err
 	}
 	s.db, s.appliedIndex, s.durableIndex = db, applied, applied
-	if err := s.checkReferences(); err != nil {
+	if err := s.countAndCheckReferences(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	s.writer.Go(s.runWriter)
@@ -179,15 +183,15 @@ func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 	if applied < minIndex {
 		return nil, applied, ErrBehindLog
 	}
-	if err := s.installIncoming(); err != nil {
+	if err := s.renameIncomingToState(); err != nil {
 		return nil, applied, err
 	}
 	return openState(s.path(stateFile))
 }
 
-// compact rewrites the file if it is mostly free, as after a drained backlog. bbolt never shrinks a file by
+// compactIfMostlyFree rewrites the file if it is mostly free, as after a drained backlog. bbolt never shrinks a file by
 // itself.
-func (s *Store) compact(db *bbolt.DB) (*bbolt.DB, error) {
+func (s *Store) compactIfMostlyFree(db *bbolt.DB) (*bbolt.DB, error) {
 	var size, freeBytes int64
 	err := db.View(func(tx *bbolt.Tx) error {
 		size, freeBytes = tx.Size(), int64(db.Stats().FreePageN)*int64(db.Info().PageSize)
@@ -216,8 +220,8 @@ func (s *Store) compact(db *bbolt.DB) (*bbolt.DB, error) {
 	return db, err
 }
 
-// installIncoming renames the received file over the state file.
-func (s *Store) installIncoming() error {
+// renameIncomingToState renames the received file over the state file.
+func (s *Store) renameIncomingToState() error {
 	if err := os.Rename(s.path(incomingFile), s.path(stateFile)); err != nil {
 		return fmt.Errorf("putting the received state in place: %w", err)
 	}
@@ -318,7 +322,7 @@ func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 	for _, op := range ops {
 		s.active.put(op)
 	}
-	s.active.index, s.appliedIndex = index, index
+	s.active.appliedIndex, s.appliedIndex = index, index
 	if s.active.isFull() {
 		s.changed.Broadcast()
 	}
@@ -330,8 +334,8 @@ func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 func (s *Store) Flush(index uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.active.index < index {
-		s.active.index = max(s.appliedIndex, index)
+	if s.active.appliedIndex < index {
+		s.active.appliedIndex = max(s.appliedIndex, index)
 	}
 	s.flushTarget = max(s.flushTarget, index)
 	s.changed.Broadcast()
@@ -515,10 +519,10 @@ func (s *Store) ForEachRecord(yield func(fsm.Op) error) (err error) {
 func (s *Store) Size() int64 {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
-	return s.usedBytes()
+	return s.databaseBytes()
 }
 
-func (s *Store) usedBytes() (size int64) {
+func (s *Store) databaseBytes() (size int64) {
 	_ = s.db.View(func(tx *bbolt.Tx) error {
 		size = tx.Size()
 		return nil
@@ -532,7 +536,7 @@ func (s *Store) FileSize() (fileBytes, freeBytes int64) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	stats := s.db.Stats()
-	return s.usedBytes(), int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
+	return s.databaseBytes(), int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
 }
 
 // StopRetrying makes current and future writes to a full disk fail instead of waiting. Call it when the node

@@ -35,8 +35,8 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 		if s == nil { // a crash interrupted the creation of this file
-			// A segment is only saved as the newest once its header is synced, so in that case this is
-			// corruption.
+			// The NewestSegmentStore names a segment only after its header is synced. So if it names this
+			// one, the missing header is corruption and not the result of a crash.
 			if recordedNewest != 0 && filepath.Base(path) == segmentName(recordedNewest) {
 				return fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 			}
@@ -45,7 +45,7 @@ func (l *Log) loadSegments() error {
 			}
 			continue
 		}
-		l.segments = append(l.segments, s) // Close closes it
+		l.segments = append(l.segments, s) // added before the scan, so that Log.Close closes it on an error
 		if err := l.scanRecords(s, content, isNewest); err != nil {
 			return fmt.Errorf("reading %s: %w", filepath.Base(path), err)
 		}

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxSpares is the number of obsolete files kept for reuse. The log is compacted after every 64 MiB by
-	// default, so four segments of 16 MiB are filled before the next ones become obsolete.
+	// maxSpares is the number of obsolete files kept for reuse. By default, the log is compacted after every
+	// 64 MiB, so it needs four 16 MiB segments between two compactions.
 	maxSpares = 4
 	// spareSuffix replaces ".log" in the name of a spare file.
 	spareSuffix = ".spare"

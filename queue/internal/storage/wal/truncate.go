@@ -53,21 +53,21 @@ func (l *Log) TruncateBack(first uint64) error {
 	removed := slices.Clone(l.segments[keptCount:])
 	slices.Reverse(removed) // newest first, so that a crash in between leaves no gap
 	l.segments = l.segments[:keptCount]
-	var cutSegment *segment
+	var partlyKeptSegment *segment
 	if keptCount > 0 && l.segments[keptCount-1].lastIndex() >= first {
-		cutSegment = l.segments[keptCount-1]
-		keptRecords := first - cutSegment.firstIndex
-		cutSegment.endOffset = int64(cutSegment.offsets[keptRecords])
-		cutSegment.offsets = cutSegment.offsets[:keptRecords]
+		partlyKeptSegment = l.segments[keptCount-1]
+		keptRecords := first - partlyKeptSegment.firstIndex
+		partlyKeptSegment.endOffset = int64(partlyKeptSegment.offsets[keptRecords])
+		partlyKeptSegment.offsets = partlyKeptSegment.offsets[:keptRecords]
 	}
 	l.mu.Unlock()
 	err := l.disposeSegments(removed, deleteSegment)
-	if err == nil && cutSegment != nil {
-		cutSegment.awaitReaders() // the removed records are about to be zeroed
-		err = cutSegment.zeroTail()
+	if err == nil && partlyKeptSegment != nil {
+		partlyKeptSegment.awaitReaders() // the removed records are about to be zeroed
+		err = partlyKeptSegment.zeroTail()
 	}
 	if err != nil {
-		return l.fail(err)
+		return l.markFailed(err)
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (l *Log) failUnlessFull(err error) error {
 	if disk.IsFull(err) {
 		return err
 	}
-	return l.fail(err)
+	return l.markFailed(err)
 }
 
 // deleteSegment closes and deletes a segment's file.

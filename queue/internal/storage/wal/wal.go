@@ -66,7 +66,7 @@ type Log struct {
 	segmentSize int64 // SegmentSize, except in tests
 
 	writeMu  sync.Mutex  // held while files are modified; lock it before mu
-	buffer   []byte      // guarded by writeMu
+	buffer   []byte      // scratch space for encoding an append; guarded by writeMu
 	writeErr error       // if set, all writes are rejected; guarded by writeMu
 	spares   []spareFile // files of obsolete segments, kept for reuse; guarded by writeMu
 
@@ -81,7 +81,7 @@ type segment struct {
 	path       string
 	firstIndex uint64
 	salt       [8]byte
-	offsets    []uint32 // of the records, in order; guarded by Log.mu
+	offsets    []uint32 // file offset of each record, in order; guarded by Log.mu
 	endOffset  int64    // where the last record ends; guarded by Log.mu
 	fileSize   int64
 	// reused is set if the file held an earlier segment, so old data may follow the last record.
@@ -104,14 +104,14 @@ func (s *segment) lastIndex() uint64 { return s.firstIndex + uint64(len(s.offset
 // other inconsistency as ErrDamaged or ErrMissing.
 func Open(dir string, newest NewestSegmentStore) (*Log, error) { return open(dir, newest, SegmentSize) }
 
-func open(dir string, newest NewestSegmentStore, size int64) (_ *Log, err error) {
+func open(dir string, newest NewestSegmentStore, segmentSize int64) (_ *Log, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the log directory: %w", err)
 	}
 	if err := syncDir(filepath.Dir(dir)); err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir, newestStore: newest, segmentSize: size}
+	l := &Log{dir: dir, newestStore: newest, segmentSize: segmentSize}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -220,9 +220,9 @@ func (l *Log) locateForRead(index uint64) (s *segment, start, end int64, err err
 	return s, start, end, nil
 }
 
-// TailStartIndex returns the first index of the longest suffix of the log that fits into tailBytes. That is
+// FirstIndexOfTail returns the first index of the longest suffix of the log that fits into tailBytes. That is
 // the last index plus one if even the last record is too large, and 0 if the log is empty.
-func (l *Log) TailStartIndex(tailBytes int64) (first uint64) {
+func (l *Log) TailStartIndex /*→FirstIndexOfTail*/ (tailBytes int64) (first uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, s := range slices.Backward(l.segments) {
@@ -277,7 +277,7 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 	if isNewSegment {
 		if s != nil {
 			if err := s.trimTail(); err != nil {
-				return l.fail(err)
+				return l.markFailed(err)
 			}
 		}
 		var err error
@@ -297,6 +297,7 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 	if err := l.writeAndSync(s, isNewSegment); err != nil {
 		return err
 	}
+	// Do not retain the memory of an unusually large append.
 	if cap(l.buffer) > 4<<20 {
 		l.buffer = nil
 	}
@@ -320,7 +321,7 @@ func (l *Log) writeAndSync(s *segment, isNewSegment bool) error {
 		return l.undoAppend(s, isNewSegment, fmt.Errorf("writing to %s: %w", filepath.Base(s.path), err))
 	}
 	if err := datasync(s.file); err != nil {
-		return l.fail(fmt.Errorf("syncing %s: %w", filepath.Base(s.path), err))
+		return l.markFailed(fmt.Errorf("syncing %s: %w", filepath.Base(s.path), err))
 	}
 	return nil
 }
@@ -332,20 +333,20 @@ func (l *Log) undoAppend(s *segment, isNewSegment bool, err error) error {
 	var undoErr error
 	switch {
 	case !disk.IsFull(err):
-		return l.fail(err)
+		return l.markFailed(err)
 	case isNewSegment:
 		undoErr = errors.Join(s.file.Close(), l.removeEmptySegment(s.path))
 	default:
 		undoErr = s.zeroTail()
 	}
 	if undoErr != nil {
-		return l.fail(errors.Join(err, undoErr))
+		return l.markFailed(errors.Join(err, undoErr))
 	}
 	return err
 }
 
-// fail marks the log as failed, so that it rejects further writes.
-func (l *Log) fail(err error) error {
+// markFailed marks the log as failed, so that it rejects further writes.
+func (l *Log) markFailed(err error) error {
 	l.writeErr = ErrFailed
 	return fmt.Errorf("%w: %w", ErrFailed, err)
 }
@@ -402,8 +403,11 @@ func (s *segment) writeHeader() (err error) {
 	return nil
 }
 
+// align8 rounds n up to a multiple of 8.
 func align8(n int64) int64 { return (n + 7) &^ 7 }
 
+// appendRecord encodes a record whose data is the concatenation of parts, and appends it to b. appendOffset
+// is the file offset at which the current Append call begins.
 func appendRecord(b []byte, index uint64, appendOffset uint32, salt [8]byte, parts [][]byte) []byte {
 	recordStart := len(b)
 	b = append(b, 0, 0, 0, 0)

@@ -183,7 +183,7 @@ func testTornAppend(t *testing.T, reused bool) {
 		t.Fatal(err)
 	}
 	random := rand.New(rand.NewPCG(10, 10))
-	first := uint64(1) // index
+	first := uint64(1) // index of the first record
 	if reused {
 		for i := range uint64(200) { // separate appends, which would look like corruption after a torn one
 			log.append(1+i, string(bytes.Repeat([]byte{byte(i)}, 1000)))
