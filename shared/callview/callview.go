@@ -1,5 +1,5 @@
-// Package callview defines the JSON representation of an async call, which both the edge and the queue return
-// to callers and operators.
+// Package callview defines the JSON representation of an async call. Both the edge (the proxy) and the queue
+// (the service that stores async calls) return it to callers and operators.
 package callview
 
 import (
@@ -30,7 +30,7 @@ var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_QUEUED:    "Queued",
 	wire.CallState_CALL_STATE_RUNNING:   "Running",
 	wire.CallState_CALL_STATE_AWAITING:  "Running", // the function responded with 202, and its callback is outstanding
-	wire.CallState_CALL_STATE_WAITING:   "Waiting", // for its scheduled time or a retry
+	wire.CallState_CALL_STATE_WAITING:   "Waiting", // the call waits for its scheduled time or for a retry
 	wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded",
 	wire.CallState_CALL_STATE_DEAD:      "Dead", // failed permanently
 	wire.CallState_CALL_STATE_CANCELLED: "Cancelled",

@@ -12,22 +12,22 @@ const (
 )
 
 // ParseRequestPrefix extracts the method and the path with its query from the first bytes of an encoded
-// wire.StoredRequest. A truncated path ends in "…". Both results are empty if stored cannot be parsed.
-func ParseRequestPrefix(stored []byte) (method, path string) {
-	for len(stored) > 0 {
-		number, wireType, n := protowire.ConsumeTag(stored)
+// wire.StoredRequest. A truncated path ends in "…". Both results are empty if prefix cannot be parsed.
+func ParseRequestPrefix(prefix []byte) (method, path string) {
+	for len(prefix) > 0 {
+		number, wireType, n := protowire.ConsumeTag(prefix)
 		if n < 0 || wireType != protowire.BytesType || number > fieldQuery {
 			break
 		}
-		stored = stored[n:]
-		size, n := protowire.ConsumeVarint(stored)
+		prefix = prefix[n:]
+		size, n := protowire.ConsumeVarint(prefix)
 		if n < 0 {
 			break
 		}
-		stored = stored[n:]
-		truncated := size > uint64(len(stored))
-		text := string(stored[:min(size, uint64(len(stored)))])
-		stored = stored[len(text):]
+		prefix = prefix[n:]
+		truncated := size > uint64(len(prefix))
+		text := string(prefix[:min(size, uint64(len(prefix)))])
+		prefix = prefix[len(text):]
 		if truncated {
 			text += "…"
 		}

@@ -20,6 +20,7 @@ func TestParseRequestPrefix(t *testing.T) {
 		{&wire.StoredRequest{
 			Method: "GET", Path: "/", Headers: []*wire.Header{{Name: "Host", Values: []string{"h"}}},
 		}, "GET", "/"},
+		// Of the 64 bytes that are parsed, 56 remain for the path after its slash.
 		{&wire.StoredRequest{Method: "GET", Path: "/" + strings.Repeat("x", 100)}, "GET",
 			"/" + strings.Repeat("x", 56) + "…"},
 		{&wire.StoredRequest{}, "", ""},

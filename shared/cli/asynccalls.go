@@ -38,16 +38,16 @@ type asyncCall struct {
 }
 
 func (c *asyncCall) tableRow() []string {
-	lastFailure := ""
+	lastOutcome := ""
 	if c.LastStatus != nil {
-		lastFailure = strconv.Itoa(*c.LastStatus)
+		lastOutcome = strconv.Itoa(*c.LastStatus)
 	}
 	if c.LastError != nil {
-		lastFailure = *c.LastError
+		lastOutcome = *c.LastError
 	}
 	return []string{
 		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Attempts, c.MaxAttempts), relativeTime(c.EnqueuedAt),
-		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastFailure,
+		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastOutcome,
 	}
 }
 
@@ -72,7 +72,8 @@ func relativeTime(timestamp *string) string {
 	return formatDuration(time.Since(t)) + " ago"
 }
 
-// printCalls prints a JSON array of calls as a table, with a hint if the limit may have cut the list short.
+// printCalls prints resp, a JSON array of calls, as a table. If the array has exactly limit entries, it adds
+// a hint that there may be more. A limit of 0 disables the hint.
 func printCalls(c *cobra.Command, resp []byte, header []string, limit int, emptyMessage string) error {
 	var calls []asyncCall
 	if err := json.Unmarshal(resp, &calls); err != nil {
@@ -99,6 +100,7 @@ func addLimitFlag(c *cobra.Command) *int {
 	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
 }
 
+// callsCommand returns the `calls` command, which lists, awaits or cancels async calls.
 func (cs commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one",
@@ -154,6 +156,8 @@ func (cs commandSet) callsCommand() *cobra.Command {
 	return c
 }
 
+// cancelCalls cancels the async calls that query selects, and prints how many there were. The function's name
+// is used only for the messages.
 func (e *Edge) cancelCalls(
 	ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool,
 ) error {
@@ -223,7 +227,7 @@ func (e *Edge) fetchStatus(ctx context.Context, path string, wait bool) (resp js
 			return resp, err
 		}
 		select {
-		case <-time.After(time.Second): // an edge with too many long polls responds immediately
+		case <-time.After(time.Second): // avoid a busy loop: an edge with too many long polls responds immediately
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

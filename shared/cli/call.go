@@ -21,15 +21,15 @@ import (
 
 // requestOptions holds the curl-style flags -X, -d and -H, which describe the request to send.
 type requestOptions struct {
-	method, data string
-	headers      []string
-	cmd          *cobra.Command
+	method, bodyArg string
+	headers         []string
+	cmd             *cobra.Command
 }
 
 func addRequestFlags(c *cobra.Command) *requestOptions {
 	r := &requestOptions{cmd: c}
 	c.Flags().StringVarP(&r.method, "request", "X", "", "method; without it GET, or POST with a body")
-	c.Flags().StringVarP(&r.data, "data", "d", "", "body: the text itself, @FILE, or @- for standard input")
+	c.Flags().StringVarP(&r.bodyArg, "data", "d", "", "body: the text itself, @FILE, or @- for standard input")
 	c.Flags().StringArrayVarP(&r.headers, "header", "H", nil, "a header, as in 'Name: value'")
 	return r
 }
@@ -48,9 +48,9 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 	method = http.MethodGet
 	if r.cmd.Flags().Changed("data") {
 		method = http.MethodPost
-		switch file, isFile := strings.CutPrefix(r.data, "@"); {
+		switch file, isFile := strings.CutPrefix(r.bodyArg, "@"); {
 		case !isFile:
-			body = strings.NewReader(r.data)
+			body = strings.NewReader(r.bodyArg)
 		case file == "-":
 			body = r.cmd.InOrStdin()
 		default:
@@ -67,7 +67,7 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 	return method, header, body, nil
 }
 
-// pathArg returns the optional PATH argument that follows the name, with a leading slash.
+// pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none.
 func pathArg(args []string) string {
 	if len(args) < 2 {
 		return "/"
@@ -162,6 +162,7 @@ func (cs commandSet) publishCommand() *cobra.Command {
 		if options.method == "" {
 			method = http.MethodPost
 		}
+		// Ask the edge to list the deliveries in its response.
 		header.Set("Prefer", "return=representation")
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			resp, err := e.send(ctx, method, "/publish-event/"+url.PathEscape(args[0])+pathArg(args), header, body)

@@ -24,8 +24,8 @@ import (
 // line has been parsed, and never for --help.
 type Connect func(ctx context.Context) (*Edge, error)
 
-// New returns a root command with the given name and all subcommands that talk to an edge. The caller may add
-// more.
+// New returns a root command with the given name, the one-line description short, and all subcommands that
+// talk to an edge. The caller may add more.
 func New(name, short string, connect Connect) *cobra.Command {
 	root := AsParentCommand(&cobra.Command{Use: name, Short: short})
 	root.AddGroup(&cobra.Group{ID: helpGroupFunctions, Title: "Functions:"}, &cobra.Group{
@@ -61,8 +61,8 @@ type displayError struct {
 func (e displayError) Error() string { return e.text }
 func (e displayError) Unwrap() error { return e.error }
 
-// IDs of the command groups in the help output. helpGroupStoredState is for what the queue stores: async
-// calls, jobs, worker names, data and statistics.
+// IDs of the command groups in the help output. helpGroupStoredState is for what the queue, the service that
+// holds SlimFaas's state, stores: async calls, jobs, worker names, data and statistics.
 const (
 	helpGroupFunctions   = "functions"
 	helpGroupStoredState = "stored"

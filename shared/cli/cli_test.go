@@ -66,8 +66,9 @@ var cannedResponses = map[string]string{
 	"GET /function/fib/":                 "Hello",
 }
 
-// startFakeEdge starts a server that serves cannedResponses, echoes function calls, and responds with 404 to
-// anything else. It returns the server's URL.
+// startFakeEdge starts a fake of the SlimFaas proxy and returns its URL. It serves cannedResponses and echoes
+// calls to the function "fib". The function "private" exists but is hidden from the caller, "fussy" responds
+// with an error of its own, and the job name "x" is invalid. Anything else gets a 404.
 func startFakeEdge(t *testing.T) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -138,7 +139,7 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"explain nope", 1, "", "slimfaas explain: there is no function \"nope\" here; `slimfaas ls` lists them\n"},
 		{"explain fibb", 1, "", `there is no function "fibb" here (did you mean fib?)`},
 		{"explain Fib", 1, "", `(did you mean fib?)`},
-		// "private" is hidden, so it is not suggested
+		// The function "private" is hidden from the caller, so it is not suggested.
 		{"explain privat", 1, "", "there is no function \"privat\" here; `slimfaas ls`"},
 		{"explain job/gret", 1, "", "(did you mean greet?)"},
 		{"call fibb", 1, "", "(did you mean fib?)"},

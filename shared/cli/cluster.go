@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// clusterCommand returns the `cluster` command, which lists the processes of an installation: the queue
+// nodes, which store its state, the leading scaler, which decides replica counts, and the edges, which proxy
+// calls.
 func (cs commandSet) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: helpGroupSystem,
@@ -30,6 +33,7 @@ func (cs commandSet) clusterCommand() *cobra.Command {
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
 			var cluster struct {
+				// Installation identifies this deployment of SlimFaas.
 				Installation string `json:"Installation"`
 				Queue        struct {
 					Leader  string `json:"Leader"`

@@ -67,8 +67,8 @@ func (cs commandSet) dataCommand() *cobra.Command {
 	return c
 }
 
-// dataIDArgs is like ArgsBetween, and also checks that the first argument is a valid data ID.
-func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
+// argsStartingWithDataID is like ArgsBetween, and also checks that the first argument is a valid data ID.
+func argsStartingWithDataID(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
 	return cobra.MatchAll(ArgsBetween(minArgs, maxArgs, tooFewMessage), func(_ *cobra.Command, args []string) error {
 		if !data.ValidID(args[0]) {
 			return program.UsageErrorf("%q is no id: an id has 1 to %d letters, digits, dots, _ and -",
@@ -99,6 +99,8 @@ func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	return c
 }
 
+// printIDs prints the entries' IDs and expiry times as a table, with a hint if limit may have cut the list
+// short.
 func printIDs(c *cobra.Command, entries []data.ListEntry, limit int) error {
 	if len(entries) == 0 {
 		fmt.Fprintln(c.OutOrStdout(), "There is none.")
@@ -124,7 +126,7 @@ func printIDs(c *cobra.Command, entries []data.ListEntry, limit int) error {
 func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
 		Use: "get ID", Short: "Print a value or a file, byte for byte",
-		Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
+		Args: argsStartingWithDataID(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.sendAndCopyResponse(ctx, http.MethodGet, scope.urlPath(args[0], url.Values{}), nil, nil, c.OutOrStdout())
@@ -140,7 +142,7 @@ func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{
 		Use: "put ID TEXT|@FILE|@-", Short: "Store a text, the content of a file, or the standard input",
-		Args: dataIDArgs(2, 2, "name an id, and a text or @FILE"),
+		Args: argsStartingWithDataID(2, 2, "name an id, and a text or @FILE"),
 	}
 	ttl := c.Flags().Duration("ttl", 0, "when it ends, such as 10m; without: never")
 	contentTypeFlag := c.Flags().String("type", "", "the Content-Type of a file; without: by the file's extension")
@@ -191,7 +193,8 @@ func openValueArgument(c *cobra.Command, arg string) (body io.ReadCloser, filena
 
 func (cs commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
-		Use: "rm ID", Short: "Delete a value or a file", Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
+		Use: "rm ID", Short: "Delete a value or a file",
+		Args: argsStartingWithDataID(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				return e.DoJSON(ctx, http.MethodDelete, scope.urlPath(args[0], url.Values{}), nil, nil)

@@ -122,7 +122,8 @@ func (cs commandSet) purgeCommand() *cobra.Command {
 }
 
 // redriveOrPurge redrives or purges the dead letters of the function args[0], or only the one with the ID
-// args[1]. It passes the number of affected calls to printResult.
+// args[1]. The operation is selected by method and by path, which is appended to the function's dead letter
+// URL. It passes the number of affected calls to printResult.
 func (cs commandSet) redriveOrPurge(
 	c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int),
 ) error {

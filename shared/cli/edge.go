@@ -39,7 +39,7 @@ func EdgeFromEnv(environ []string) (address, key string) {
 // API.
 type Edge struct {
 	url, apiKey string
-	http        *http.Client
+	client      *http.Client
 	onClose     func()
 }
 
@@ -66,7 +66,7 @@ func NewEdge(address, key string, onClose func()) (*Edge, error) {
 	}
 	return &Edge{
 		url: strings.TrimRight(address, "/"), apiKey: key, onClose: onClose,
-		http: &http.Client{
+		client: &http.Client{
 			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableCompression: true},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
@@ -78,7 +78,7 @@ func (e *Edge) URL() string { return e.url }
 
 // Close closes idle connections and calls the function that was passed to NewEdge.
 func (e *Edge) Close() {
-	e.http.CloseIdleConnections()
+	e.client.CloseIdleConnections()
 	if e.onClose != nil {
 		e.onClose()
 	}
@@ -98,7 +98,7 @@ func (e *Edge) send(
 	if e.apiKey != "" {
 		request.Header.Set("SlimFaas-Api-Key", e.apiKey)
 	}
-	resp, err := e.http.Do(request)
+	resp, err := e.client.Do(request)
 	if err != nil {
 		var urlErr *url.Error
 		if errors.As(err, &urlErr) {
@@ -119,8 +119,8 @@ type responseError struct {
 func (r *responseError) Error() string { return r.message }
 
 // isNotFound reports whether err is a 404 response, which means that the resource is missing or that the
-// route is for operators only. It excludes the problem type not-a-function, whose message already explains
-// the cause and should be shown unchanged.
+// route is for operators only. It returns false for the problem type "urn:slimfaas:not-a-function", whose
+// message already explains the cause and should be shown unchanged.
 func isNotFound(err error) bool {
 	var r *responseError
 	return errors.As(err, &r) && r.status == http.StatusNotFound && r.problemType != "urn:slimfaas:not-a-function"

@@ -20,13 +20,15 @@ import (
 // explanation is the response of /explain. It gives the reasons for a function's replica count, according to
 // the leading scaler (the elected process that decides replica counts).
 type explanation struct {
-	Function            string `json:"Function"`
-	Reason              string `json:"Reason"`
+	Function string `json:"Function"`
+	Reason   string `json:"Reason"`
+	// ChangeCondition describes what would have to happen for the replica count to change.
 	ChangeCondition     string `json:"WhatWouldChangeIt"`
 	ExternalAutoscaler  string `json:"ScaledBy"`   // an external autoscaler that controls the replica count, if any
 	AsyncThrottleReason string `json:"AsyncCalls"` // why the concurrency of async calls is reduced; empty if it is not
-	PortExplanation     string `json:"Port"`
-	LeadingScaler       string `json:"Leader"`
+	// PortExplanation tells the user which port of the replicas receives the calls.
+	PortExplanation string `json:"Port"`
+	LeadingScaler   string `json:"Leader"`
 
 	Pause *struct {
 		ReplicasStopped bool `json:"Stopped"`
@@ -35,27 +37,38 @@ type explanation struct {
 		Desired  int `json:"Wanted"`
 		Ready    int `json:"Ready"`
 		Starting int `json:"Starting"`
+		// Draining replicas receive no new calls, and stop once their current calls have finished.
 		Draining int `json:"Draining"`
 	} `json:"Replicas"`
+	// Activity describes the function's current load, on which the scaler based its decision.
 	Activity struct {
-		InFlight         int `json:"InFlight"`
-		OpenStreams      int `json:"Streams"`
-		AwaitingReplica  int `json:"Parked"`
-		EventDeliveries  int `json:"Deliveries"`
-		QueuedAsync      int `json:"Queued"`
-		RunningAsync     int `json:"Running"`
+		InFlightSyncCalls int `json:"InFlight"`
+		// OpenStreams counts the streams and WebSockets among InFlightSyncCalls.
+		OpenStreams int `json:"Streams"`
+		// AwaitingReplica counts the requests that wait for a replica to become ready.
+		AwaitingReplica int `json:"Parked"`
+		EventDeliveries int `json:"Deliveries"`
+		QueuedAsync     int `json:"Queued"`
+		RunningAsync    int `json:"Running"`
+		// AwaitingCallback counts the async calls that got a 202 response and whose result is still to be
+		// reported.
 		AwaitingCallback int `json:"Awaiting"`
 		AwaitingRetry    int `json:"Waiting"`
 
-		LastActiveAgoMs *int64   `json:"LastActiveAgoMs"`
+		LastActiveAgoMs *int64 `json:"LastActiveAgoMs"`
+		// NextAttemptInMs is the time until the next delayed async call is due, or nil if there is none.
 		NextAttemptInMs *int64   `json:"NextTryInMs"`
 		DependsOn       []string `json:"DependsOn"`
 	} `json:"Facts"`
+	// Scaling explains the autoscaler's calculation for an awake function. It may be nil.
 	Scaling *struct {
-		DesiredReplicas int  `json:"Wanted"`
-		Replicas        int  `json:"Replicas"`
-		IsDryRun        bool `json:"Suggested"`
+		ReplicasBeforeLimits int `json:"Wanted"`
+		ReplicasAfterLimits  int `json:"Replicas"`
+		// SuggestOnly is true if the autoscaler only recommends a replica count and does not apply it.
+		SuggestOnly bool `json:"Suggested"`
 
+		// Signals are the metrics from which the autoscaler calculates the replica count. Formula shows the
+		// calculation, and UnknownReason says why a metric has no value.
 		Signals []struct {
 			Name          string `json:"Name"`
 			Formula       string `json:"Formula"`
@@ -65,6 +78,7 @@ type explanation struct {
 			Name        string `json:"Name"`
 			Description string `json:"Words"`
 		} `json:"Limits"`
+		// Changes lists the latest changes of the replica count, oldest first.
 		Changes []struct {
 			AgoMs  int64  `json:"AgoMs"`
 			From   int    `json:"From"`
@@ -87,6 +101,7 @@ func (cs commandSet) explainCommand() *cobra.Command {
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		// e is an HTTP client for the API of the edge, the SlimFaas proxy.
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			job, isJob := strings.CutPrefix(args[0], "job/")
@@ -97,6 +112,7 @@ func (cs commandSet) explainCommand() *cobra.Command {
 			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 			switch {
 			case isNotFound(err) && isJob:
+				// If the job exists, the 404 means that /explain is hidden from this caller.
 				if e.DoJSON(ctx, http.MethodGet, "/job/"+url.PathEscape(job), nil, nil) == nil {
 					return e.operatorOnlyError()
 				}
@@ -145,14 +161,14 @@ func (result *explanation) print(out io.Writer) error {
 	}
 	activity := &result.Activity
 	addRows("changes with", result.ChangeCondition)
-	addRows("replicas", formatCounts(
+	addRows("replicas", formatLabeledCounts(
 		"wanted", result.Replicas.Desired, "ready", result.Replicas.Ready, "starting", result.Replicas.Starting,
 		"finishing their calls",
 		result.Replicas.Draining,
 	))
 	addRows("scaled by", result.ExternalAutoscaler)
-	addRows("calls", formatCounts(
-		"running", activity.InFlight+activity.EventDeliveries, "open streams",
+	addRows("calls", formatLabeledCounts(
+		"running", activity.InFlightSyncCalls+activity.EventDeliveries, "open streams",
 		activity.OpenStreams, "held until it is ready", activity.AwaitingReplica,
 		"in the queue", activity.QueuedAsync, "waiting for another try", activity.AwaitingRetry, "waiting for a callback",
 		activity.AwaitingCallback,
@@ -165,8 +181,8 @@ func (result *explanation) print(out io.Writer) error {
 		addRows("last used", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
 	}
 	if scaling := result.Scaling; scaling != nil {
-		if scaling.IsDryRun {
-			addRows("suggestion", pluralize(scaling.Replicas, "replica"))
+		if scaling.SuggestOnly {
+			addRows("suggestion", pluralize(scaling.ReplicasAfterLimits, "replica"))
 		}
 		for _, signal := range scaling.Signals {
 			addRows(signal.Name, signal.Formula, signal.UnknownReason)
@@ -174,7 +190,7 @@ func (result *explanation) print(out io.Writer) error {
 		for _, limit := range scaling.Limits {
 			addRows("limit", limit.Name+": "+limit.Description)
 		}
-		const maxChangesShown = 3 // --json has all of them
+		const maxChangesShown = 3 // the output of --json includes all changes
 		for _, change := range slices.Backward(scaling.Changes[max(len(scaling.Changes)-maxChangesShown, 0):]) {
 			ago := formatDuration(time.Duration(change.AgoMs) * time.Millisecond)
 			addRows("changed", fmt.Sprintf("%s ago from %d to %d: %s", ago, change.From, change.To, change.Reason))

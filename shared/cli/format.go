@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// formatCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
-func formatCounts(pairs ...any) string {
+// formatLabeledCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
+func formatLabeledCounts(pairs ...any) string {
 	var parts []string
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != 0 {

@@ -17,10 +17,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// commandSet builds the subcommands, which share one way of connecting to an edge.
+// commandSet builds the subcommands, which share one way of connecting to an edge (the SlimFaas proxy).
 type commandSet struct{ connect Connect }
 
-// withEdge connects to the edge, calls action, and closes the connection.
+// withEdge calls action with an HTTP client for the edge's API, and closes the client afterwards.
 func (cs commandSet) withEdge(c *cobra.Command, action func(context.Context, *Edge) error) error {
 	edge, err := cs.connect(c.Context())
 	if err != nil {
@@ -32,9 +32,10 @@ func (cs commandSet) withEdge(c *cobra.Command, action func(context.Context, *Ed
 
 // Function is an entry in an edge's list of functions.
 type Function struct {
-	Name       string `json:"Name"`
-	State      string `json:"State"`  // Ready, Starting, Draining, Asleep, Crashing or Broken
-	Reason     string `json:"Reason"` // explains the replica count; empty if the caller may not see it
+	Name   string `json:"Name"`
+	State  string `json:"State"`  // Ready, Starting, Draining, Asleep, Crashing or Broken
+	Reason string `json:"Reason"` // explains the replica count; empty if the caller may not see it
+	// Visibility is Public, or Private if only internal callers may call the function.
 	Visibility string `json:"Visibility"`
 	// PodType is the kind of workload, such as Deployment or StatefulSet.
 	PodType string `json:"PodType"`

@@ -49,6 +49,7 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	return g, nil
 }
 
+// isForeground reports whether this process belongs to the terminal's foreground process group.
 func isForeground(terminal *os.File) bool {
 	foregroundGroup, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
 	return err == nil && foregroundGroup == syscall.Getpgrp()

@@ -7,7 +7,8 @@ import (
 	"strconv"
 )
 
-// processGroup is a command and the processes that it starts. Windows has no SIGTERM, so they are killed at once.
+// processGroup is a command and the processes that it starts. Windows has no SIGTERM, so they cannot be asked
+// to exit gracefully.
 type processGroup struct{ process *os.Process }
 
 func startGroup(command *exec.Cmd) (*processGroup, error) {
@@ -20,8 +21,11 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 // isAlive always returns false. It is called only after terminate, which on Windows has already killed the
 // processes, so there is nothing to wait for.
 func (g *processGroup) isAlive() bool { return false }
-func (g *processGroup) kill()         { _ = g.process.Kill() }
-func (g *processGroup) close()        {}
+
+// kill ends only the command's own process, not its descendants. It is the fallback in case terminate fails.
+func (g *processGroup) kill() { _ = g.process.Kill() }
+
+func (g *processGroup) close() {}
 
 // terminate forcibly ends the process and its descendants.
 func (g *processGroup) terminate() {

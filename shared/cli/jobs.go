@@ -122,11 +122,12 @@ func (r *jobRun) resultError() error {
 
 // jobStatus describes a job and its unfinished runs.
 type jobStatus struct {
-	Name        string     `json:"Name"`
-	Visibility  string     `json:"Visibility"`
-	QueueLength int        `json:"QueueLength"`
-	ActiveRuns  []struct{} `json:"RunningJobs"`
-	Problems    []string   `json:"Problems"`
+	Name       string `json:"Name"`
+	Visibility string `json:"Visibility"`
+	QueuedRuns int    `json:"QueueLength"`
+	// ActiveRuns has one element per run in progress. Only its length is used.
+	ActiveRuns []struct{} `json:"RunningJobs"`
+	Problems   []string   `json:"Problems"`
 }
 
 func (cs commandSet) completeJobNames(
@@ -186,11 +187,12 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 // printJobExplanation prints the response of /explain/job, which says why a job's runs are waiting.
 func printJobExplanation(out io.Writer, resp []byte) error {
 	var result struct {
-		Job              string   `json:"Job"`
-		Reason           string   `json:"Reason"`
-		Running          int      `json:"Running"`
-		Queued           int      `json:"Queued"`
-		MaxParallelRuns  int      `json:"NumberParallelJob"`
+		Job             string `json:"Job"`
+		Reason          string `json:"Reason"`
+		Running         int    `json:"Running"`
+		Queued          int    `json:"Queued"`
+		MaxParallelRuns int    `json:"NumberParallelJob"`
+		// AwaitedFunctions are the job's dependencies that must become ready before a run can start.
 		AwaitedFunctions []string `json:"Awaited"`
 		Problems         []string `json:"Problems"`
 		Runs             []struct {
@@ -205,7 +207,7 @@ func printJobExplanation(out io.Writer, resp []byte) error {
 	}
 	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
 	rows := [][]string{
-		{"  runs", formatCounts("running", result.Running, "waiting", result.Queued)},
+		{"  runs", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
 		{"  at once", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
 	}
 	for _, function := range result.AwaitedFunctions {
@@ -222,25 +224,28 @@ func printJobExplanation(out io.Writer, resp []byte) error {
 	return PrintTable(out, rows)
 }
 
+// jobRows converts the JSON response of /jobs/status to table rows, starting with a header.
 func jobRows(resp []byte) ([][]string, error) {
 	var jobs []jobStatus
 	err := json.Unmarshal(resp, &jobs)
 	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
 	for _, job := range jobs {
 		rows = append(rows, []string{
-			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueueLength),
+			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueuedRuns),
 			strings.Join(job.Problems, "; "),
 		})
 	}
 	return rows, err
 }
 
+// runRows converts a JSON list of a job's runs to table rows, starting with a header.
 func runRows(resp []byte) ([][]string, error) {
 	var runs []struct {
-		ID             string `json:"Id"`
-		Status         string `json:"Status"`
-		QueuedAtTicks  int64  `json:"InQueueTimestamp"`
-		StartedAtTicks int64  `json:"StartTimestamp"`
+		ID     string `json:"Id"`
+		Status string `json:"Status"`
+		// The times are in .NET ticks; see formatTicks.
+		QueuedAtTicks  int64 `json:"InQueueTimestamp"`
+		StartedAtTicks int64 `json:"StartTimestamp"`
 	}
 	err := json.Unmarshal(resp, &runs)
 	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}

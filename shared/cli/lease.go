@@ -39,9 +39,9 @@ type lease struct {
 	holderID string
 	ttl      time.Duration
 
-	etag           string    // of the last version known to be ours; empty if there is none
-	renewedAt      time.Time // when the last successful write was sent; zero if the lock is not held
-	outcomeUnknown bool      // a write failed in a way that may still have stored the value
+	etag                string    // ETag of the last version known to be ours; empty if there is none
+	renewedAt           time.Time // when the last successful write was sent; zero if the lock is not held
+	writeOutcomeUnknown bool      // a write failed in a way that may still have stored the value
 }
 
 func newLease(e *Edge, scope dataScope, name string, ttl time.Duration) *lease {
@@ -67,14 +67,16 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, progressOut io.
 		if err == nil {
 			return nil
 		}
-		reachedEdge = reachedEdge || statusOf(err) != 0
+		reachedEdge = reachedEdge || httpStatusOf(err) != 0
+		// Give up if the edge has never responded, unless the request merely timed out, or if the error is
+		// permanent. A 412 is not permanent: it means that the lock is taken.
 		if !reachedEdge && !errors.Is(err, context.DeadlineExceeded) ||
-			!isTransient(err) && statusOf(err) != http.StatusPreconditionFailed {
+			!isTransient(err) && httpStatusOf(err) != http.StatusPreconditionFailed {
 			return err
 		}
 		var holder, etag string
-		if statusOf(err) == http.StatusPreconditionFailed {
-			holder, etag, _ = l.read(ctx) // after an error, just try again
+		if httpStatusOf(err) == http.StatusPreconditionFailed {
+			holder, etag, _ = l.fetchAndUpdateETag(ctx) // after an error, just try again
 			if holder == l.holderID {
 				continue
 			}
@@ -134,12 +136,13 @@ func (l *lease) keepAlive(ctx context.Context) error {
 	return nil
 }
 
+// renew resets the lock's TTL, retrying until ctx ends. It returns errLockLost if the lock is no longer ours.
 func (l *lease) renew(ctx context.Context) error {
 	for {
 		err := l.createOrRenew(ctx, l.ttl/6)
-		if statusOf(err) == http.StatusPreconditionFailed {
+		if httpStatusOf(err) == http.StatusPreconditionFailed {
 			var holder string
-			holder, _, err = l.read(ctx)
+			holder, _, err = l.fetchAndUpdateETag(ctx)
 			if isNotFound(err) || err == nil && holder != l.holderID {
 				l.renewedAt = time.Time{} // moves killAt into the past, so the command gets no grace period
 				return errLockLost
@@ -161,15 +164,15 @@ func (l *lease) renew(ctx context.Context) error {
 func (l *lease) release(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
-	if l.outcomeUnknown {
-		if _, _, err := l.read(ctx); err != nil && !isNotFound(err) {
+	if l.writeOutcomeUnknown {
+		if _, _, err := l.fetchAndUpdateETag(ctx); err != nil && !isNotFound(err) {
 			return err
 		}
 	}
 	for l.etag != "" {
 		_, _, err := l.sendRequest(ctx, releaseTimeout, http.MethodDelete, url.Values{}, http.Header{"If-Match": {l.etag}})
-		if statusOf(err) == http.StatusPreconditionFailed {
-			_, _, err = l.read(ctx) // a renewal that timed out may have changed the ETag since
+		if httpStatusOf(err) == http.StatusPreconditionFailed {
+			_, _, err = l.fetchAndUpdateETag(ctx) // a renewal that timed out may have changed the ETag since
 		} else if err == nil {
 			return nil
 		}
@@ -194,16 +197,16 @@ func (l *lease) createOrRenew(ctx context.Context, timeout time.Duration) error 
 		err = fmt.Errorf("the response of %s has no ETag", l.edge.url)
 	}
 	if err != nil {
-		l.outcomeUnknown = l.outcomeUnknown || isTransient(err)
+		l.writeOutcomeUnknown = l.writeOutcomeUnknown || isTransient(err)
 		return err
 	}
 	l.etag, l.renewedAt = etag, sentAt
 	return nil
 }
 
-// read returns the lock's value and ETag. It stores the ETag in l.etag if the value is ours, and clears
+// fetchAndUpdateETag returns the lock's value and ETag. It stores the ETag in l.etag if the value is ours, and clears
 // l.etag if it is not.
-func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
+func (l *lease) fetchAndUpdateETag(ctx context.Context) (holder, etag string, err error) {
 	holder, etag, err = l.sendRequest(ctx, l.ttl/3, http.MethodGet, url.Values{}, nil)
 	switch {
 	case err == nil && holder == l.holderID:
@@ -214,6 +217,8 @@ func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
 	return holder, etag, err
 }
 
+// sendRequest sends one request for the lock's key, and returns the response's body and ETag. A POST writes
+// holderID.
 func (l *lease) sendRequest(
 	ctx context.Context, timeout time.Duration, method string, query url.Values, header http.Header,
 ) (value, etag string, err error) {
@@ -241,8 +246,8 @@ func (l *lease) sendRequest(
 	return string(text), strings.TrimPrefix(response.Header.Get("ETag"), "W/"), nil // proxies that compress add W/
 }
 
-// statusOf returns the HTTP status of a responseError, or 0 for any other error.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status of a responseError, or 0 for any other error.
+func httpStatusOf(err error) int {
 	if r, ok := errors.AsType[*responseError](err); ok {
 		return r.status
 	}
@@ -251,6 +256,6 @@ func statusOf(err error) int {
 
 // isTransient reports whether a failed request may succeed later.
 func isTransient(err error) bool {
-	status := statusOf(err)
+	status := httpStatusOf(err)
 	return status == 0 || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

@@ -30,16 +30,20 @@ type liveState struct {
 	RemovedFunctions []string       `json:"Gone"`
 }
 
+// liveSystem is the part of a /live message that describes SlimFaas itself.
 type liveSystem struct {
-	IncludesQueueIssues bool `json:"Asked"` // false until the edge has asked the queue for its health issues
+	QueueIssuesLoaded bool `json:"Asked"` // false until the edge has asked the queue for its health issues
 }
 
+// liveFunction is the state of one function in a /live message.
 type liveFunction struct {
 	Name      string `json:"Name"`
 	State     string `json:"State"`
 	Reason    string `json:"Why"`
 	IssueText string `json:"TroubleText"`
 
+	// SleepsAtUnixMs is when the function scales to zero unless it is called again, or 0 if that is not
+	// expected.
 	SleepsAtUnixMs       int64 `json:"SleepsAt"`
 	ReadyReplicas        int64 `json:"Running"`
 	DesiredReplicas      int64 `json:"Wanted"`
@@ -71,8 +75,9 @@ func (s liveState) apply(update liveState) liveState {
 	return s
 }
 
-// followLive reads the /live stream and calls onUpdate after each message, starting with the first complete
-// state. It returns nil when onUpdate returns false.
+// followLive reads the /live stream and calls onUpdate after each message, starting with the first state that
+// includes the health issues of the queue (the service that stores SlimFaas's state). It returns nil when
+// onUpdate returns false.
 func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -93,6 +98,7 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 	lines.Buffer(nil, maxResponseBytes)
 	for lines.Scan() {
 		idleTimer.Reset(liveIdleTimeout)
+		// A "whole" event is a full snapshot, which replaces the accumulated state.
 		if string(lines.Bytes()) == "event: whole" {
 			state = liveState{}
 		}
@@ -105,7 +111,7 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 			return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 		}
 		state = state.apply(update)
-		if state.System != nil && state.System.IncludesQueueIssues && !onUpdate(state) {
+		if state.System != nil && state.System.QueueIssuesLoaded && !onUpdate(state) {
 			return nil
 		}
 	}

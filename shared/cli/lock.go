@@ -70,7 +70,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			lockLease := newLease(e, scope, args[0], *ttl)
 			err := lockLease.acquire(ctx, giveUpAt, c.ErrOrStderr())
 			if err == nil {
-				err = runLocked(ctx, c, lockLease, args[1:])
+				err = runHoldingLock(ctx, c, lockLease, args[1:])
 			}
 			if releaseErr := lockLease.release(context.WithoutCancel(ctx)); releaseErr != nil && lockLease.etag != "" {
 				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n",
@@ -82,10 +82,12 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 	return c
 }
 
-// runLocked runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
+// runHoldingLock runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
 // while the lease is still renewed.
-func runLocked(ctx context.Context, c *cobra.Command, lockLease *lease, argv []string) error {
+func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, argv []string) error {
 	command := exec.Command(argv[0], argv[1:]...) //nolint:noctx // the user's own command, stopped below
+	// The lock's ETag is a number that increases with each holder, so the command can use it as a fencing
+	// token.
 	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(lockLease.etag, `"`))
 	command.Stdin, command.Stdout, command.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 	command.WaitDelay = time.Second

@@ -44,8 +44,8 @@ func (cs commandSet) logsCommand() *cobra.Command {
 	return c
 }
 
-// logsUnavailableError marks a log that no edge can serve. The process's supervisor or orchestrator may still
-// have it.
+// logsUnavailableError marks a log that no edge (the SlimFaas proxy) can serve. Whatever started the process,
+// such as the local supervisor or Kubernetes, may still have it.
 type logsUnavailableError struct{ error }
 
 func (e logsUnavailableError) Unwrap() error { return e.error }
@@ -101,7 +101,8 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	return err
 }
 
-// explainLogsError replaces a generic 404 for a function's logs with a more helpful error.
+// explainLogsError replaces a generic 404 for a function's logs with a more helpful error. It returns any
+// other err unchanged, including nil and the 404 which says that there is no output.
 func (e *Edge) explainLogsError(ctx context.Context, err error, name string) error {
 	var respErr *responseError
 	if isNotFound(err) && errors.As(err, &respErr) && respErr.problemType != "urn:slimfaas:no-output" {

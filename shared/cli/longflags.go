@@ -16,7 +16,8 @@ func normalizeLongFlags(root *cobra.Command, args []string) []string {
 		if slices.Equal(rewritten, args) {
 			return rewritten
 		}
-		// repeat: the value of an unrecognized flag such as -namespace may have been taken for the subcommand
+		// Repeat, because the value of a flag that was not yet recognized, such as -namespace, may have been
+		// mistaken for the subcommand.
 		args = rewritten
 	}
 }
@@ -54,6 +55,7 @@ func addMissingDashes(flags *pflag.FlagSet, args []string) []string {
 		default:
 			flag, hasValue = lastShorthand(flags, word)
 		}
+		// An empty NoOptDefVal means that the flag requires a value, which is then the next argument.
 		if flag != nil && !hasValue && flag.NoOptDefVal == "" {
 			i++ // skip the flag's value
 		}

@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// UnknownFunctionError returns the error for a function that does not exist. It suggests the most similar
-// name among the functions that this caller may see.
+// UnknownFunctionError returns the error for a function that does not exist. It asks the edge (the SlimFaas
+// proxy, for which e is an HTTP client) which functions this caller may see, and suggests the most similar
+// name.
 func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
 	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them",
 		name, didYouMean(name, e.functionNames(ctx)))
@@ -41,6 +42,7 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 
 // didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
+	// Package typed has helpers for text that a user typed, such as a misspelled name.
 	if suggestion := typed.ClosestMatch(name, names); suggestion != "" && suggestion != name {
 		return " (did you mean " + suggestion + "?)"
 	}

@@ -13,6 +13,7 @@ const overviewPath = "/?troubles"
 
 // healthIssue is a problem that the edge has detected, described for users.
 type healthIssue struct {
+	// Severity is "bad" for the most serious issues.
 	Severity string `json:"Tone"`
 	Text     string `json:"Text"`
 	Cause    string `json:"Why"`

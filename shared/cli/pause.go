@@ -46,7 +46,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
-			err := e.setPaused(ctx, http.MethodPut, name)
+			err := e.sendPauseRequest(ctx, http.MethodPut, name)
 			if err != nil {
 				return err
 			}
@@ -69,7 +69,7 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				err := e.setPaused(ctx, http.MethodDelete, args[0])
+				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0])
 				if err == nil {
 					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; calls wake it again")
 				}
@@ -79,8 +79,8 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 	}
 }
 
-// setPaused pauses the function if method is PUT, and resumes it if method is DELETE.
-func (e *Edge) setPaused(ctx context.Context, method, name string) error {
+// sendPauseRequest pauses the function if method is PUT, and resumes it if method is DELETE.
+func (e *Edge) sendPauseRequest(ctx context.Context, method, name string) error {
 	err := e.DoJSON(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
 	switch {
 	case !isNotFound(err):
@@ -102,19 +102,19 @@ func (e *Edge) waitUntilReplicasStopped(
 		var state explanation
 		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
 		switch {
-		case err != nil: // keep polling: the error may be a change of the leading scaler, which the pause survives
+		case err != nil: // keep polling: the scaler (which serves the explanation) may be failing over
 		case state.Pause == nil:
 			return fmt.Errorf("somebody resumed %s before its replicas had stopped", name)
 		case state.Pause.ReplicasStopped:
 			return nil
 		default:
-			// Entries that contain " open on " describe calls that are still running.
+			// WaitingFor lists calls that are still running in entries such as "1 open on fib-0 at edge-0".
 			if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
 				fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+printable.Escape(text))
 				lastReported = text
 			}
 		}
-		if !notify.Sleep(ctx, sleepPollInterval) {
+		if !notify.Sleep(ctx, explainPollInterval) {
 			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w",
 				name, ctx.Err())
 		}

@@ -30,6 +30,7 @@ The command ends when no call reaches an old replica any more.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
+			// state holds the response of /restart, and later those of /explain, which have the same form.
 			var state struct {
 				explanation
 				Restarting bool `json:"Restarting"`
@@ -46,7 +47,8 @@ The command ends when no call reaches an old replica any more.`,
 			}
 			lastReported := ""
 			for state.Restarting {
-				// Entries that contain " open on " describe calls that are still running.
+				// WaitingFor lists calls that are still running in entries such as "1 open on fib-0 at
+				// edge-0".
 				if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
 					fmt.Fprintln(c.ErrOrStderr(), "waits for calls that run: "+text)
 					lastReported = text

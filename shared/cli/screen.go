@@ -28,9 +28,10 @@ type styledLine struct {
 }
 
 const (
-	// enterScreen switches to the alternate screen, hides the cursor and disables line wrapping.
-	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l"
-	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
+	// enterFullScreen switches to the alternate screen, hides the cursor and disables line wrapping.
+	enterFullScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l"
+	// leaveFullScreen undoes enterFullScreen.
+	leaveFullScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 	// quitKeys are q, Ctrl-C and Ctrl-D.
 	quitKeys = "qQ\x03\x04"
 )
@@ -70,7 +71,7 @@ func openScreen(in io.Reader, out *os.File, quit func()) (*screen, error) {
 		}()
 	}
 	s.cleanups = append(s.cleanups, enableANSIEscapes(out))
-	fmt.Fprint(out, enterScreen)
+	fmt.Fprint(out, enterFullScreen)
 	return s, nil
 }
 
@@ -94,7 +95,7 @@ func (s *screen) draw(render func(width, height int) []styledLine) {
 
 // close restores the terminal's original state.
 func (s *screen) close() {
-	fmt.Fprint(s.out, leaveScreen)
+	fmt.Fprint(s.out, leaveFullScreen)
 	for _, undo := range s.cleanups {
 		undo()
 	}

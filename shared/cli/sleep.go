@@ -22,7 +22,8 @@ const (
 	// sleepConfirmTimeout is how long the command waits for the function's calls to end. A wake request keeps
 	// a function awake for 3 s, so the timeout is longer than that.
 	sleepConfirmTimeout = 4 * time.Second
-	sleepPollInterval   = 100 * time.Millisecond
+	// explainPollInterval is how often the sleep and pause commands check their progress at /explain.
+	explainPollInterval = 100 * time.Millisecond
 )
 
 func (cs commandSet) sleepCommand() *cobra.Command {
@@ -55,8 +56,8 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 		return err
 	}
 	requestedAt := time.Now()
-	for !state.isFinal() && time.Since(requestedAt) < sleepConfirmTimeout {
-		if !notify.Sleep(ctx, sleepPollInterval) {
+	for !state.isOutcomeFinal() && time.Since(requestedAt) < sleepConfirmTimeout {
+		if !notify.Sleep(ctx, explainPollInterval) {
 			return ctx.Err()
 		}
 		var next sleepState
@@ -70,7 +71,8 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 	return nil
 }
 
-// sleepState is the /explain response for a function for which zero replicas were requested.
+// sleepState is the /explain response for a function for which zero replicas were requested. It reports the
+// decision of the scaler, the process that sets replica counts.
 type sleepState struct {
 	explanation
 	DecidedReplicas *int `json:"Decision"` // the replica count that the scaler chose; nil if no scaler has responded
@@ -81,10 +83,10 @@ const zeroRequestedReasonPrefix = "an operator asked for 0"
 
 func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.DecidedReplicas > 0 }
 
-// isFinal reports whether further waiting cannot change the outcome. The outcome is still open in two cases:
+// isOutcomeFinal reports whether further waiting cannot change the outcome. The outcome is still open in two cases:
 // running calls delay the request for zero replicas, or the scaler is waiting for the edges to confirm that
 // the replicas are idle, during which a new call would keep the function awake.
-func (s *sleepState) isFinal() bool {
+func (s *sleepState) isOutcomeFinal() bool {
 	if s.staysAwake() {
 		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix)
 	}
@@ -100,7 +102,7 @@ func (s *sleepState) awakeReason() string {
 		count            int
 		singular, plural string
 	}{
-		{activity.InFlight - activity.OpenStreams, "open call", "open calls"},
+		{activity.InFlightSyncCalls - activity.OpenStreams, "open call", "open calls"},
 		{activity.OpenStreams, "open stream or WebSocket", "open streams or WebSockets"},
 		{activity.AwaitingReplica, "call waiting for a replica", "calls waiting for a replica"},
 		{activity.QueuedAsync + activity.RunningAsync + activity.AwaitingCallback, "unfinished async call",
@@ -126,7 +128,7 @@ func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) 
 		fmt.Fprintf(out, "%s may stay awake: the request is recorded, but no scaler has confirmed it\n", name)
 	case s.staysAwake():
 		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
-		if !s.isFinal() && remaining >= time.Second {
+		if !s.isOutcomeFinal() && remaining >= time.Second {
 			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n",
 				formatDuration(remaining))
 		}

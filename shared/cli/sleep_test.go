@@ -11,6 +11,9 @@ import (
 
 func TestSleepReportsTheOutcome(t *testing.T) {
 	t.Parallel()
+	// These are responses of /scale and /explain. "Decision" is the replica count that the scaler chose, and
+	// "Awaited" lists what it waits for before stopping the replicas, here the publication of the routing
+	// table.
 	const (
 		streamOpenResponse = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
 		drainingResponse   = `{"Decision":0,"Awaited":["the table"]}`

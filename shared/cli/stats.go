@@ -67,11 +67,13 @@ func (cs commandSet) historyCommand() *cobra.Command {
 	return configureStatsCommand(cs, &cobra.Command{
 		Use: "history [FUNCTION]", Short: "Show calls, errors, replicas and wakes of the last hour or week",
 		Example: "  slimfaas history\n  slimfaas history fibonacci1 --range week",
-	}, "hour", showHistory)
+	}, "hour", printHistory)
 }
 
-func showHistory(out io.Writer, h stats.History) error {
+func printHistory(out io.Writer, h stats.History) error {
 	fmt.Fprintf(out, "In %s:\n", h.Describe())
+	// The history is divided into steps of h.Step milliseconds, starting at h.From. There is no data before
+	// h.Since.
 	firstStepWithData := int((h.Since - h.From) / max(1, h.Step))
 	return PrintTable(out, [][]string{
 		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, firstStepWithData)},
@@ -83,8 +85,8 @@ func showHistory(out io.Writer, h stats.History) error {
 	})
 }
 
-// sparkline draws steps[firstStepWithData:] as a bar chart. If several steps share a character, it shows
-// their maximum.
+// sparkline draws a time series, which has one value per time step, as a one-line bar chart that starts at
+// firstStepWithData. If several steps share a character, it shows their maximum.
 func sparkline[N uint64 | float64](steps []N, firstStepWithData int) string {
 	const width = 48
 	if firstStepWithData < 0 || firstStepWithData >= len(steps) {
@@ -103,6 +105,8 @@ func sparkline[N uint64 | float64](steps []N, firstStepWithData int) string {
 	return line.String()
 }
 
+// savingsCommand returns the `savings` command, which shows the memory and CPU that scaling to zero has
+// freed.
 func (cs commandSet) savingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "savings [FUNCTION]", Short: "Show what sleep has saved, by function and by namespace",
@@ -113,11 +117,11 @@ func (cs commandSet) savingsCommand() *cobra.Command {
 		if *asCSV {
 			return writeSavingsCSV(out, s)
 		}
-		return showSavings(out, s)
+		return printSavings(out, s)
 	})
 }
 
-func showSavings(out io.Writer, s stats.Savings) error {
+func printSavings(out io.Writer, s stats.Savings) error {
 	fmt.Fprintln(out, printable.Escape(s.Text))
 	if len(s.Functions) == 0 {
 		return nil
@@ -130,6 +134,7 @@ func showSavings(out io.Writer, s stats.Savings) error {
 	if err := PrintTable(out, rows); err != nil {
 		return err
 	}
+	// Basis is a paragraph that explains how the numbers were obtained. Print one sentence per line.
 	fmt.Fprintln(out, "\n"+strings.ReplaceAll(printable.Escape(s.Basis), ". ", ".\n"))
 	return nil
 }

@@ -20,6 +20,8 @@ const (
 	resizePollInterval = 250 * time.Millisecond
 )
 
+// topCommand returns the `top` command, a live table of the functions. If the output is not a terminal, it
+// prints the table once.
 func (cs commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: helpGroupFunctions,
@@ -36,7 +38,7 @@ func (cs commandSet) topCommand() *cobra.Command {
 						firstUpdateUnixMs = s.NowUnixMs
 					}
 					if s.NowUnixMs-firstUpdateUnixMs < time.Second.Milliseconds() {
-						// the edge needs one second to measure request rates
+						// Keep reading: the edge needs one second to measure request rates.
 						return true
 					}
 					for _, line := range (topFrame{liveState: s}).render(math.MaxInt, math.MaxInt) {
@@ -85,7 +87,7 @@ func (cs commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 func (cs commandSet) streamFrames(ctx context.Context, frames chan<- topFrame) {
 	defer close(frames)
 	var frame topFrame
-	send := func() bool {
+	trySendFrame := func() bool {
 		select {
 		case frames <- frame:
 			return true
@@ -98,12 +100,12 @@ func (cs commandSet) streamFrames(ctx context.Context, frames chan<- topFrame) {
 		if err == nil {
 			err = edge.followLive(ctx, func(s liveState) bool {
 				frame = topFrame{liveState: s, edgeURL: edge.url}
-				return send()
+				return trySendFrame()
 			})
 			edge.Close()
 		}
 		frame.connErr = err
-		if ctx.Err() != nil || !send() || !notify.Sleep(ctx, reconnectDelay) {
+		if ctx.Err() != nil || !trySendFrame() || !notify.Sleep(ctx, reconnectDelay) {
 			return
 		}
 	}

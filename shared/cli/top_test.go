@@ -35,6 +35,8 @@ func TestTopFitsEveryWindow(t *testing.T) {
 
 func TestTopAppliesChangesAndReconnects(t *testing.T) {
 	t.Parallel()
+	// snapshot is a server-sent event of /live with the full state. %s takes further fields, such as
+	// "Troubles", the health issues.
 	const snapshot = "event: whole\ndata: " +
 		`{"System":{"Asked":true},"Functions":[{"Name":"a"},{"Name":"b"}]%s}` + "\n\n"
 	var connections atomic.Int32
@@ -53,6 +55,8 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 	go commandSet{
 		func(context.Context) (*Edge, error) { return NewEdge(server.URL, "", nil) },
 	}.streamFrames(t.Context(), frames)
+	// Each entry is a frame's number of functions followed by the start of its first line. The frames show
+	// the snapshot, the two changes, the lost connection, and a snapshot that has no health issues field.
 	for _, want := range []string{"2 a crashes.", "3 a crashes.", "2 All is well.", "2 No word", "2 This edge is of"} {
 		frame := <-frames
 		if got := fmt.Sprint(len(frame.Functions), " ", frame.summaryLines()[0].text); !strings.HasPrefix(got, want) {

@@ -19,7 +19,8 @@ type topFrame struct {
 	connErr error  // set if the edge is unreachable, in which case liveState is stale
 }
 
-// render returns the lines that fit a window of the given size. The summary takes at most half of the height.
+// render returns the lines that fit a window of the given size. The health summary above the table takes at
+// most half of the height.
 func (frame topFrame) render(width, height int) []styledLine {
 	var lines []styledLine
 	for _, sentence := range frame.summaryLines() {
@@ -83,6 +84,7 @@ func (frame topFrame) summaryLines() []styledLine {
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
 func (frame topFrame) sortedFunctions() []liveFunction {
 	rank := func(f liveFunction) int {
+		// The rank is the index of the first condition that holds.
 		return slices.Index([]bool{f.IssueText != "", f.State != "Asleep", true}, true)
 	}
 	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b liveFunction) int {
@@ -101,8 +103,8 @@ func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (l
 		rows = append(rows, []string{
 			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
-			formatCount(f.CallsPerSecond), formatCount(f.ErrorsPerSecond), formatCount(f.InFlightCalls),
-			formatCount(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
+			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlightCalls),
+			formatNumberOrDash(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
 			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), reason),
 		})
 	}
@@ -115,8 +117,8 @@ func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (l
 	return lines
 }
 
-// formatCount formats n, with a dash for 0 so that the other numbers stand out.
-func formatCount[N int64 | float64](n N) string {
+// formatNumberOrDash formats n, with a dash for 0 so that the other numbers stand out.
+func formatNumberOrDash[N int64 | float64](n N) string {
 	if n == 0 {
 		return "-"
 	}

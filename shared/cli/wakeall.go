@@ -71,7 +71,8 @@ func (e *Edge) operatorOnlyOrOutdatedError() error {
 }
 
 // WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the
-// functions that are not awake. It returns an error if some are still not ready.
+// functions that are not awake. It returns an error if some are still not ready. poll fetches the progress of
+// the request to keep all functions awake.
 func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
 	progress, err := poll(ctx)
 	for (err != nil || len(progress.Pending) > 0) && notify.Sleep(ctx, wakeAllPollInterval) {
@@ -88,6 +89,7 @@ func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Contex
 	}
 	for _, f := range progress.Pending {
 		state := "is not ready yet"
+		// Wanted is the function's desired replica count.
 		if f.Wanted == 0 {
 			state = "is still at 0 replicas"
 		}

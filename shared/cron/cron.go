@@ -81,6 +81,7 @@ func Parse(expression, zone string) (Schedule, error) {
 	}
 	schedule := Schedule{
 		spec: cron.SpecSchedule{
+			// The fields are bit sets, so Second: 1 selects second 0.
 			Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC,
 		},
 		zone:            location,
@@ -133,9 +134,9 @@ var macros = map[string]string{
 
 // fieldSpec describes one of the five cron fields: its range and the names of its values.
 type fieldSpec struct {
-	name     string
-	min, max int
-	names    string // concatenated three-letter names, starting with that of min
+	name       string
+	min, max   int
+	valueNames string // concatenated three-letter names, starting with that of min
 }
 
 var fieldSpecs = [5]fieldSpec{
@@ -149,7 +150,7 @@ func (f fieldSpec) isDayField() bool { return f.isDayOfWeek() || f.max == 31 }
 // parseValue parses a number or a three-letter name.
 func (f fieldSpec) parseValue(text string) (int, bool) {
 	if len(text) == 3 {
-		if i := strings.Index(f.names, strings.ToUpper(text)); i >= 0 && i%3 == 0 {
+		if i := strings.Index(f.valueNames, strings.ToUpper(text)); i >= 0 && i%3 == 0 {
 			return f.min + i/3, true
 		}
 	}
@@ -187,7 +188,7 @@ func (f fieldSpec) describeSyntax() string {
 	names := ""
 	if f.isDayOfWeek() {
 		names = " (0 and 7 are Sunday) or names such as MON"
-	} else if f.names != "" {
+	} else if f.valueNames != "" {
 		names = " or names such as JAN"
 	}
 	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas",

@@ -16,18 +16,19 @@ func mustParseTime(t *testing.T, text string) time.Time {
 	return instant
 }
 
-func mustParse(t *testing.T, fields, zone string) Schedule {
+func mustParse(t *testing.T, expression, zone string) Schedule {
 	t.Helper()
-	schedule, err := Parse(fields, zone)
+	schedule, err := Parse(expression, zone)
 	if err != nil {
-		t.Fatalf("Parse(%q, %q): %v", fields, zone, err)
+		t.Fatalf("Parse(%q, %q): %v", expression, zone, err)
 	}
 	return schedule
 }
 
 func TestGrammar(t *testing.T) {
 	start := mustParseTime(t, "2026-01-01T00:00:00Z") // a Thursday
-	for fields, want := range map[string]string{
+	// Each value lists the next times at which the schedule fires, as day of January, "T" and time of day.
+	for expression, want := range map[string]string{
 		"5/15 * * * *":      "01T00:05 01T00:20 01T00:35 01T00:50 01T01:05",
 		"0/20 * * * *":      "01T00:20 01T00:40 01T01:00",
 		"0 0 0/5 * *":       "06T00:00 11T00:00 16T00:00", // the 1st is not after the start
@@ -45,11 +46,11 @@ func TestGrammar(t *testing.T) {
 		"@Daily":            "02T00:00 03T00:00",
 		"@hourly":           "01T01:00 01T02:00",
 	} {
-		schedule, from := mustParse(t, fields, ""), start
+		schedule, from := mustParse(t, expression, ""), start
 		for _, next := range strings.Fields(want) {
 			from = schedule.Next(from)
 			if from.Format("02T15:04") != next {
-				t.Errorf("%q: %s, want %s", fields, from, next)
+				t.Errorf("%q: %s, want %s", expression, from, next)
 				break
 			}
 		}
@@ -57,7 +58,7 @@ func TestGrammar(t *testing.T) {
 }
 
 func TestParseErrorNamesInvalidField(t *testing.T) {
-	for fields, field := range map[string]string{
+	for expression, field := range map[string]string{
 		"*/0 * * * *": "minute", "60 * * * *": "minute", "5-1 * * * *": "minute", "1,,2 * * * *": "minute",
 		"+5 * * * *": "minute", "-5 * * * *": "minute",
 		"99999999999999999999 * * * *": "minute", "1/ * * * *": "minute", "* 24 * * *": "hour", "* * 0 * *": "day of month",
@@ -66,13 +67,13 @@ func TestParseErrorNamesInvalidField(t *testing.T) {
 		"* * * * MONDAY": "day of week", "* * * * 8": "day of week", "* * * * 7/1": "day of week",
 	} {
 		var fieldErr *FieldError
-		if _, err := Parse(fields, ""); !errors.As(err, &fieldErr) || fieldErr.Field != field {
-			t.Errorf("%q: got %v, want an error for field %q", fields, err, field)
+		if _, err := Parse(expression, ""); !errors.As(err, &fieldErr) || fieldErr.Field != field {
+			t.Errorf("%q: got %v, want an error for field %q", expression, err, field)
 		}
 	}
-	for _, fields := range []string{"", "@reboot", "@daily x", "* * * *", "* * * * * *"} {
-		if _, err := Parse(fields, ""); err == nil {
-			t.Errorf("%q was accepted", fields)
+	for _, expression := range []string{"", "@reboot", "@daily x", "* * * *", "* * * * * *"} {
+		if _, err := Parse(expression, ""); err == nil {
+			t.Errorf("%q was accepted", expression)
 		}
 	}
 	if _, err := Parse("0 0 31 2 *", ""); !errors.Is(err, ErrNever) {
@@ -158,14 +159,14 @@ func TestFullYearAcrossDSTTransitions(t *testing.T) {
 		}
 		start := time.Date(2026, 1, 1, 0, 0, 0, 0, location)
 		end := start.AddDate(1, 0, 0)
-		for _, fields := range []string{"30 0 * * *", "30 1 * * *", "15 2 * * *", "0 3 * * *"} {
+		for _, expression := range []string{"30 0 * * *", "30 1 * * *", "15 2 * * *", "0 3 * * *"} {
 			days := 0
-			for firesAt := mustParse(t, fields, zone).Next(start); firesAt.Before(end); firesAt = mustParse(t, fields,
+			for firesAt := mustParse(t, expression, zone).Next(start); firesAt.Before(end); firesAt = mustParse(t, expression,
 				zone).Next(firesAt) {
 				days++
 			}
 			if days != 365 {
-				t.Errorf("%q in %s: %d times in 365 days", fields, zone, days)
+				t.Errorf("%q in %s: %d times in 365 days", expression, zone, days)
 			}
 		}
 		schedule := mustParse(t, "0,30 */2 * * *", zone)

@@ -1,6 +1,6 @@
-// Package data defines the HTTP contract of the /data routes, which the edge, the queue and the CLI share:
-// limits, ID rules, JSON bodies and errors. The routes store items in three tables: sets (plain values),
-// hashsets and files.
+// Package data defines the HTTP contract of the /data routes, a key-value store. The edge (the proxy), the
+// queue (which stores the data) and the CLI share its limits, ID rules, JSON bodies and errors. The routes
+// store items in three tables: sets (plain values), hashsets and files.
 package data
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Limits, as in SlimFaas for .NET.
+// Limits on the size of a value and the length of an ID. They match those of SlimFaas for .NET.
 const (
 	MaxValueBytes = 1 << 20
 	MaxIDLength   = 200
@@ -132,11 +132,12 @@ type TableUsage struct {
 
 // ExpiringItem is an item with an expiry time.
 type ExpiringItem struct {
-	Table     string    `json:"Table"`
-	Namespace string    `json:"Namespace"` // empty for SlimFaas's own namespace
-	ID        string    `json:"Id"`
-	Bytes     uint64    `json:"Bytes"`
-	EndsAt    time.Time `json:"EndsAt"`
+	Table     string `json:"Table"`
+	Namespace string `json:"Namespace"` // empty for SlimFaas's own namespace
+	ID        string `json:"Id"`
+	Bytes     uint64 `json:"Bytes"`
+	// EndsAt is when the item expires.
+	EndsAt time.Time `json:"EndsAt"`
 }
 
 // NotFound returns the problem (an RFC 9457 error response) for a missing ID. A caller without access gets

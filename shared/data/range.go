@@ -24,8 +24,8 @@ func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
 		return wholeFile, http.StatusOK
 	}
 	firstText, lastText, hasDash := strings.Cut(strings.TrimSpace(spec), "-")
-	first, hasFirst := parsePosition(firstText)
-	last, hasLast := parsePosition(lastText)
+	first, hasFirst := parseBytePosition(firstText)
+	last, hasLast := parseBytePosition(lastText)
 	switch {
 	case firstText == "" && hasLast: // a suffix range
 		first, last = size-min(last, size), size-1
@@ -40,8 +40,9 @@ func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
 	return Range{Offset: first, Length: min(last, size-1) - first + 1}, http.StatusPartialContent
 }
 
-// parsePosition reads decimal digits. A number beyond 64 bits counts as the largest one.
-func parsePosition(text string) (position uint64, ok bool) {
+// parseBytePosition parses the decimal first or last position of a byte range. A number that overflows 64
+// bits yields math.MaxUint64.
+func parseBytePosition(text string) (position uint64, ok bool) {
 	position, err := strconv.ParseUint(text, 10, 64)
 	if errors.Is(err, strconv.ErrRange) && strings.Trim(text, "0123456789") == "" {
 		return math.MaxUint64, true
