@@ -11,8 +11,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Annotations of a function. Names are case-sensitive.
+// Annotations of a function. Names are case-sensitive. Unless noted, an annotation's meaning is documented at
+// the corresponding field of Specification.
 const (
+	// AnnotationFunction, set to "true", declares a workload to be a function.
 	AnnotationFunction                          = "SlimFaas/Function"
 	AnnotationReplicasMin                       = "SlimFaas/ReplicasMin"
 	AnnotationReplicasAtStart                   = "SlimFaas/ReplicasAtStart"
@@ -53,11 +55,15 @@ const (
 	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
 	// Extensions for Kubernetes.
 	AnnotationAllowVolumeDeletion = "SlimFaas/AllowVolumeDeletion"
-	// Extensions for Docker.
+	// Extensions for Docker, which have no field in Specification. SleepMode "pause" freezes an idle
+	// container instead of stopping it. StopTimeoutSeconds is how long a stopping container has before it is
+	// killed. CloneSharedVolumes allows several replicas of a container with a writable volume, which they
+	// then share.
 	AnnotationSleepMode          = "SlimFaas/SleepMode"
 	AnnotationStopTimeoutSeconds = "SlimFaas/StopTimeoutSeconds"
 	AnnotationCloneSharedVolumes = "SlimFaas/CloneSharedVolumes"
 
+	// Extensions that limit concurrent sync calls.
 	AnnotationNumberParallelRequestSync       = "SlimFaas/NumberParallelRequestSync"
 	AnnotationNumberParallelRequestPerPodSync = "SlimFaas/NumberParallelRequestPerPodSync"
 
@@ -155,7 +161,8 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 		diag.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
 			"digit or '_', at most 253 characters; on Docker, add a label app with such a name")
 	}
-	// The reader's method whole reads an integer, and word reads an enum.
+	// The reader's method whole reads an integer, and word reads an enum. Their second argument is the
+	// default, and the last argument of atLeast is the unit, if any.
 	reader := annotationSet{annotations, diag}
 	spec := Default()
 	spec.ReplicasMin = reader.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))

@@ -37,6 +37,7 @@ func (a annotationSet) whole(key string, defaultValue int, b bounds) int {
 	return n
 }
 
+// boolean reads a true-or-false annotation, and returns defaultValue if it is absent or invalid.
 func (a annotationSet) boolean(key string, defaultValue bool) bool {
 	text, ok := a.text(key)
 	if !ok {
@@ -103,6 +104,7 @@ var semicolonCheckByAnnotation = map[string]func(string) bool{
 	AnnotationSubscribeEvents:          func(string) bool { return true },
 }
 
+// hasPathParameters reports whether every semicolon in item starts a name=value path parameter.
 func hasPathParameters(item string) bool {
 	_, rest, _ := strings.Cut(item, ";")
 	for parameter := range strings.SplitSeq(rest, ";") {
@@ -113,6 +115,7 @@ func hasPathParameters(item string) bool {
 	return true
 }
 
+// stringList returns the items of a list annotation. It warns if the list looks like a malformed JSON array.
 func (a annotationSet) stringList(key string) []string {
 	names, _ := a.listItems(key)
 	if len(names) > 0 && strings.HasPrefix(names[0], "[") {
@@ -268,7 +271,7 @@ func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int
 			continue
 		}
 		paths = append(paths, path)
-		statuses = addStatus(statuses, path, status)
+		statuses = withStatus(statuses, path, status)
 	}
 	return paths, statuses
 }
@@ -280,12 +283,14 @@ func (a annotationSet) readNoWakeUserAgents() (userAgents []string, statuses map
 	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
 		userAgent, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
 		userAgents = append(userAgents, userAgent)
-		statuses = addStatus(statuses, userAgent, status)
+		statuses = withStatus(statuses, userAgent, status)
 	}
 	return userAgents, statuses
 }
 
-func addStatus(statuses map[string]int, name string, status int) map[string]int {
+// withStatus returns statuses with an entry for name, allocating the map if needed. A status of 0 adds
+// nothing.
+func withStatus(statuses map[string]int, name string, status int) map[string]int {
 	if status == 0 {
 		return statuses
 	}

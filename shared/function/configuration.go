@@ -38,9 +38,9 @@ func defaultRetries() RetryConfiguration {
 	}
 }
 
-// readConfiguration parses the JSON of SlimFaas/Configuration. A section is one JSON object; its methods
-// whole and wholes read an integer and an array of integers, word reads an enum, and knownFields marks a field as
-// known.
+// readConfiguration parses the JSON of SlimFaas/Configuration. A section is one JSON object. Its methods
+// whole and wholes read an integer and an array of integers, and word reads an enum. A field that is entered
+// in its knownFields map causes no unknown-field warning.
 func readConfiguration(text string, diag *diagnostics) Configuration {
 	c := Default().Configuration
 	root, ok := parseJSONAnnotation(AnnotationConfiguration, text, diag)
@@ -49,7 +49,7 @@ func readConfiguration(text string, diag *diagnostics) Configuration {
 	}
 	if s, ok := root.section("DefaultSync"); ok {
 		c.DefaultSync.HttpTimeout = s.whole("HttpTimeout", defaultHTTPTimeout, atLeast(1, "seconds"))
-		// accepted and ignored: sync calls are not retried
+		// The retry fields are accepted but ignored, because sync calls are not retried.
 		s.knownFields["TimeoutRetries"], s.knownFields["HttpStatusRetries"] = true, true
 		s.warnUnknownFields()
 	}
@@ -67,6 +67,7 @@ func readConfiguration(text string, diag *diagnostics) Configuration {
 	return c
 }
 
+// readRetries reads the timeout and retry fields that DefaultAsync and DefaultPublish have in common.
 func readRetries(s section) RetryConfiguration {
 	c := defaultRetries()
 	c.HttpTimeout = s.whole("HttpTimeout", c.HttpTimeout, atLeast(1, "seconds"))
@@ -86,6 +87,8 @@ const (
 	maxScrapeIntervalMs = 300_000
 )
 
+// readScale parses the JSON of SlimFaas/Scale, and returns nil if it is null or not an object. The section
+// methods optionalWhole and decimal read an optional integer and a floating-point number.
 func readScale(text string, diag *diagnostics) *Scale {
 	root, ok := parseJSONAnnotation(AnnotationScale, text, diag)
 	if !ok {
@@ -144,6 +147,8 @@ func readScale(text string, diag *diagnostics) *Scale {
 // Target (a desired load per replica) instead of by metric triggers.
 const defaultTargetWindowSeconds = 60
 
+// readTarget reads the desired load per replica, and returns nil if none is set. section.positive reads a
+// number above zero; its second argument is the unit.
 func readTarget(scale section) *Target {
 	s, ok := scale.section("Target")
 	if !ok {
@@ -165,6 +170,8 @@ func readTarget(scale section) *Target {
 // maxSourceNameLength is the longest name of a source, in characters.
 const maxSourceNameLength = 128
 
+// readSources reads the external metrics endpoints that triggers can query. Invalid ones are reported and
+// skipped.
 func readSources(scale section) []Source {
 	var sources []Source
 	for _, s := range scale.sections("Sources") {

@@ -23,8 +23,8 @@ type Health struct {
 	// SuccessThreshold is the number of consecutive successes, one per Period, that make a replica ready.
 	// Zero means 1.
 	SuccessThreshold int           `json:"SuccessThreshold,omitempty"`
-	Period           time.Duration `json:"Period,omitempty"`  // between probes once the replica is ready
-	Timeout          time.Duration `json:"Timeout,omitempty"` // of one probe
+	Period           time.Duration `json:"Period,omitempty"`  // time between probes once the replica is ready
+	Timeout          time.Duration `json:"Timeout,omitempty"` // time limit of one probe
 	// StartupTimeout is how long a process started by the local supervisor may take to become ready before it
 	// is replaced.
 	StartupTimeout time.Duration `json:"StartupTimeout,omitempty"`
@@ -57,9 +57,10 @@ func ReadHealth(fields map[string]any) (Health, Problems) {
 	return health, diag.allProblems()
 }
 
+// readHealth reads a probe from one JSON or YAML object. Of the section's methods, whole reads an integer
+// field, text a string, and texts a map of HTTP headers.
 func readHealth(s section) Health {
 	readSeconds := func(name string, defaultSeconds int) time.Duration {
-		// section.whole reads an integer field.
 		return time.Duration(s.whole(name, defaultSeconds, bounds{1, maxHealthSeconds, "seconds"})) * time.Second
 	}
 	h := Health{
@@ -78,7 +79,7 @@ func readHealth(s section) Health {
 		})) {
 		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
-	usesTCP := s.readTCPField(&h)
+	usesTCP := s.readTCPProbe(&h)
 	usesHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
 	switch {
 	case h.None && (usesTCP || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
@@ -92,9 +93,9 @@ func readHealth(s section) Health {
 	return h
 }
 
-// readTCPField reports whether the field "tcp" selects a TCP probe. The field is a bool or a port, which is
+// readTCPProbe reports whether the field "tcp" selects a TCP probe. The field is a bool or a port, which is
 // stored in h.
-func (s section) readTCPField(h *Health) bool {
+func (s section) readTCPProbe(h *Health) bool {
 	value, ok := s.get("tcp")
 	if !ok || value == nil {
 		return false

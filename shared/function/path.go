@@ -15,8 +15,8 @@ func NormalizePath(path string) string {
 	if isUnambiguous(path) {
 		return strings.TrimLeft(path, "/")
 	}
-	decoded, _ := percentDecode(path, false)
-	return trimLeadingSlashes(resolveDotSegments(collapseSlashes(foldCase(decoded)), false))
+	decoded, _ := percentDecode(path, false /* keepSeparators */)
+	return trimLeadingSlashes(resolveDotSegments(collapseSlashes(foldCase(decoded)), false /* keepEmpty */))
 }
 
 // PathVisibility returns who may call path, which is given as for NormalizePath. The first rule whose prefix
@@ -33,7 +33,7 @@ func (s *Specification) PathVisibility(path string) Visibility {
 		return Private
 	}
 	if isUnambiguous(path) {
-		if s.matchRules(strings.TrimLeft(path, "/")) != Public {
+		if s.visibilityByRules(strings.TrimLeft(path, "/")) != Public {
 			return Private
 		}
 		return Public
@@ -43,7 +43,7 @@ func (s *Specification) PathVisibility(path string) Visibility {
 		return Private
 	}
 	for _, variant := range variants {
-		if s.matchRules(variant) != Public {
+		if s.visibilityByRules(variant) != Public {
 			return Private
 		}
 	}
@@ -81,9 +81,9 @@ func (s *Specification) matchNoWakeUserAgent(userAgent string) string {
 	return ""
 }
 
-// AsleepStatus returns the HTTP status that NoWakeStatuses configures for a request with this user agent,
-// which must not wake the function, while the function is asleep and healthy. It returns 0 if the default
-// response applies.
+// AsleepStatus returns the HTTP status with which to respond to a non-waking request while the function is
+// asleep and healthy, as NoWakeStatuses configures it for userAgent. It returns 0, for the default response,
+// if none is configured or the method is neither GET nor HEAD.
 func (s *Specification) AsleepStatus(method, userAgent string) int {
 	if len(s.NoWakeStatuses) == 0 || method != "GET" && method != "HEAD" {
 		return 0
@@ -110,9 +110,9 @@ func (s *Specification) hasPrivatePaths() bool {
 	return false
 }
 
-// matchRules returns the visibility of a normalized path. A Private rule for `admin/` also covers `admin`,
+// visibilityByRules returns the visibility of a normalized path. A Private rule for `admin/` also covers `admin`,
 // because many servers treat the two alike.
-func (s *Specification) matchRules(path string) Visibility {
+func (s *Specification) visibilityByRules(path string) Visibility {
 	for i := range s.PathsStartWithVisibility {
 		rule := &s.PathsStartWithVisibility[i]
 		prefix := NormalizePath(rule.Path)
@@ -161,7 +161,7 @@ const (
 // in any order, with slashes collapsed and leading slashes removed. It returns false if path has an invalid
 // escape or too many variants.
 func pathVariants(path string) ([]string, bool) {
-	decoded, ok := percentDecode(path, true)
+	decoded, ok := percentDecode(path, true /* keepSeparators */)
 	if !ok {
 		return nil, false
 	}
@@ -188,14 +188,15 @@ func pathVariants(path string) ([]string, bool) {
 
 // serverRewrites are the transformations that various servers apply to a path before routing.
 var serverRewrites = []func(string) string{
-	func(s string) string { s, _ = percentDecode(s, false); return foldCase(s) },
+	func(s string) string { s, _ = percentDecode(s, false /* keepSeparators */); return foldCase(s) },
 	func(s string) string { return strings.ReplaceAll(s, `\`, "/") },
-	func(s string) string { return resolveDotSegments(s, true) },
-	func(s string) string { return resolveDotSegments(collapseSlashes(s), false) },
+	func(s string) string { return resolveDotSegments(s, true /* keepEmpty */) },
+	func(s string) string { return resolveDotSegments(collapseSlashes(s), false /* keepEmpty */) },
 	withoutParameters,
 	withoutControlChars,
 	trimSegmentEnds,
-	mapLookAlikes,
+	lookAlikesToASCII,
+	// Some servers end the path at a decoded "?", "#" or NUL.
 	func(s string) string {
 		if i := strings.IndexAny(s, "?#\x00"); i >= 0 {
 			return s[:i]
@@ -316,9 +317,9 @@ func trimSegmentEnds(s string) string {
 	return strings.Join(segments, "/")
 }
 
-// mapLookAlikes converts overlong UTF-8 encodings (%c0%af), and the full-width and fraction forms that
+// lookAlikesToASCII converts overlong UTF-8 encodings (%c0%af), and the full-width and fraction forms that
 // Unicode compatibility mappings turn into ASCII, to those ASCII characters.
-func mapLookAlikes(s string) string {
+func lookAlikesToASCII(s string) string {
 	if isASCII(s) {
 		return s
 	}

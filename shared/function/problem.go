@@ -7,13 +7,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// maxProblems limits the problems listed for one function. Further ones are only counted.
+// maxProblems limits the problems, and separately the warnings, that are listed for one function. Further
+// problems are only counted, and further warnings are dropped.
 const maxProblems = 32
 
 // Problem describes an invalid annotation value.
 type Problem struct {
 	Key   string // the annotation, followed by ".Field" for a field of a JSON annotation
-	Value string // as written, shortened
+	Value string // the invalid value as the user wrote it, truncated to 80 runes
 	Want  string // what was expected, in words
 }
 
@@ -54,6 +55,8 @@ type diagnostics struct {
 	warnings        []string
 }
 
+// addProblem records that key has an invalid value. expectedFormat and args describe a valid one, in the
+// manner of fmt.Sprintf.
 func (d *diagnostics) addProblem(key, value, expectedFormat string, args ...any) {
 	if len(d.problems) >= maxProblems {
 		d.omittedProblems++
@@ -68,6 +71,7 @@ func (d *diagnostics) addWarning(format string, args ...any) {
 	}
 }
 
+// allProblems returns the recorded problems, followed by one that counts the omitted ones, if any.
 func (d *diagnostics) allProblems() Problems {
 	if d.omittedProblems > 0 {
 		return append(d.problems, Problem{

@@ -20,6 +20,7 @@ import (
 
 // parsedRule is one item of the list, split into keyword and path.
 type parsedRule struct {
+	// rawItem is the item as the user wrote it.
 	rawItem             string
 	path                string
 	visibility          Visibility
@@ -112,9 +113,9 @@ func parseRule(item string) parsedRule {
 	}
 	r.path = typed.Unquote(r.path)
 	if r.problem == "" {
-		r.problem = checkRulePath(trimWildcard(r.path))
+		r.problem = describePathProblem(trimWildcard(r.path))
 	}
-	if r.problem == "" && r.noKeyword && hasGarbledKeyword(r.path) {
+	if r.problem == "" && r.noKeyword && hasMalformedKeyword(r.path) {
 		r.problem = "Private is misspelt or lacks its colon"
 	}
 	return r
@@ -144,8 +145,8 @@ var (
 	odataSegment = regexp.MustCompile(`^\$(metadata|batch|count|value|ref)$`)
 )
 
-// checkRulePath returns why a path without a final wildcard is outside the grammar, or "" if it is valid.
-func checkRulePath(path string) string {
+// describePathProblem returns why a path without a final wildcard is outside the grammar, or "" if it is valid.
+func describePathProblem(path string) string {
 	switch {
 	case path == "":
 		return "it names no path"
@@ -162,8 +163,10 @@ func checkRulePath(path string) string {
 	return ""
 }
 
+// isLiteralSegment reports whether a path segment matches the grammar and does not look like a router's
+// parameter or pattern.
 func isLiteralSegment(segment string) bool {
-	_, escapesValid := percentDecode(segment, false)
+	_, escapesValid := percentDecode(segment, false /* keepSeparators */)
 	invalidRune := func(r rune) bool { return !isWordRune(r) && !strings.ContainsRune("%!$&'()+,;=:@", r) }
 	return escapesValid && !strings.ContainsFunc(segment, invalidRune) &&
 		strings.Count(segment, "(") == strings.Count(segment, ")") &&
@@ -178,14 +181,15 @@ func isWordRune(r rune) bool {
 	return unicode.In(r, unicode.L, unicode.M, unicode.N) || strings.ContainsRune("-._~", r)
 }
 
-// hasGarbledKeyword reports whether a bare path is probably a private rule, as `Private/admin` and `/admin:Privat` are.
-func hasGarbledKeyword(path string) bool {
+// hasMalformedKeyword reports whether a bare path is probably a private rule, as `Private/admin` and
+// `/admin:Privat` are.
+func hasMalformedKeyword(path string) bool {
 	first, _, _ := strings.Cut(path, "/")
-	return resemblesPrivate(first) || trimGarbledKeyword(path) != path
+	return resemblesPrivate(first) || trimMisspelledKeyword(path) != path
 }
 
-// trimGarbledKeyword removes a suffix such as ":Privat".
-func trimGarbledKeyword(path string) string {
+// trimMisspelledKeyword removes a suffix such as ":Privat".
+func trimMisspelledKeyword(path string) string {
 	for i, c := range path {
 		if (c == ':' || c == '=') && resemblesPrivate(path[i+1:]) {
 			return path[:i]
@@ -194,6 +198,8 @@ func trimGarbledKeyword(path string) string {
 	return path
 }
 
+// resemblesPrivate reports whether word is "private" or a likely misspelling of it. "privacy" is a word of
+// its own.
 func resemblesPrivate(word string) bool {
 	return len(word) <= 2*len("private") && typed.ClosestMatch(word, []string{"private", "privacy"}) == "private"
 }

@@ -73,6 +73,7 @@ func TestInvalidRuleGrantsNoAccessAndKeepsValidRules(t *testing.T) {
 	}
 }
 
+// validRulePaths are paths that a rule must accept literally, however unusual they look.
 var validRulePaths = []string{
 	"/admin", "/admin/", "/api/v1/users", "admin", "api/admin", "/private", "/public/keys", "/données",
 	"/管理/設定", "/प्रबंधन",

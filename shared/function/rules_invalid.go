@@ -22,9 +22,11 @@ const forbiddenInPath = " \t*^|\\\"<>`"
 const maxInvalidRuleLength = 512
 
 var (
-	// unknownKeyword matches the end of a keyword, known or not, that is followed by a path. It does not match "://".
-	unknownKeyword = regexp.MustCompile(`[:=]/([^/]|$)`)
-	urlOrigin      = regexp.MustCompile(`(?i)^(https?|wss?)://[^/]*`)
+	// separatorBeforePath matches the ":" or "=" between a keyword, known or not, and a path. It does not
+	// match "://".
+	separatorBeforePath = regexp.MustCompile(`[:=]/([^/]|$)`)
+	// urlOrigin matches the scheme and host at the start of a URL.
+	urlOrigin = regexp.MustCompile(`(?i)^(https?|wss?)://[^/]*`)
 	// patternSuffix matches a trailing regular expression or glob such as ".*", "*" or "$". Removing it
 	// leaves a prefix that covers every path that the pattern would match.
 	patternSuffix = regexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
@@ -41,7 +43,7 @@ func (r parsedRule) mayBePrivate() bool {
 		return !strings.HasPrefix(r.path, "/") || strings.ContainsAny(r.path, ":=") ||
 			strings.Contains(strings.ToLower(r.path), "priv")
 	}
-	return embeddedKeyword.MatchString(r.path) || unknownKeyword.MatchString(r.path)
+	return embeddedKeyword.MatchString(r.path) || separatorBeforePath.MatchString(r.path)
 }
 
 // detectSplitRule checks whether two adjacent rules may be a single rule with a stray comma in it, as in
@@ -71,11 +73,11 @@ func detectSplitRule(first, second *parsedRule) {
 // brackets or quotes.
 func (r parsedRule) isContinuationOf(previous parsedRule) bool {
 	return r.noKeyword && (strings.HasPrefix(r.path, "/") || !strings.ContainsAny(r.path, forbiddenInPath)) &&
-		previous.path != "" && previous.mayBePrivate() && isUnclosed(previous.rawItem)
+		previous.path != "" && previous.mayBePrivate() && hasUnclosedBracketOrQuote(previous.rawItem)
 }
 
-// isUnclosed reports whether text has an opening bracket or quote without its counterpart.
-func isUnclosed(text string) bool {
+// hasUnclosedBracketOrQuote reports whether text has an opening bracket or quote without its counterpart.
+func hasUnclosedBracketOrQuote(text string) bool {
 	for _, pair := range []string{"[]", "{}", "()"} {
 		if strings.Count(text, pair[:1]) > strings.Count(text, pair[1:]) {
 			return true
@@ -91,7 +93,7 @@ func (r parsedRule) privatePrefixes() (prefixes []string, isCertain bool) {
 	isCertain = true
 	path := trimWildcard(r.path)
 	if r.mayBePrivate() {
-		words := splitIntoPathCandidates(trimGarbledKeyword(r.path))
+		words := splitIntoPathCandidates(trimMisspelledKeyword(r.path))
 		isCertain = len(words) > 0
 		for _, word := range words {
 			prefix, ok := literalPrefix(word)
@@ -141,7 +143,7 @@ func dropRedundantPrefixes(prefixes []string) []string {
 // keywords and quotes.
 func splitIntoPathCandidates(text string) []string {
 	text = embeddedKeyword.ReplaceAllString(text, " ")
-	text = unknownKeyword.ReplaceAllStringFunc(text, func(match string) string { return ": " + match[1:] })
+	text = separatorBeforePath.ReplaceAllStringFunc(text, func(match string) string { return ": " + match[1:] })
 	var spaced strings.Builder
 	depth := 0
 	for i, c := range text {
@@ -173,7 +175,7 @@ func splitIntoPathCandidates(text string) []string {
 func literalPrefix(word string) (prefix string, isCertain bool) {
 	path := urlOrigin.ReplaceAllString(word, "")
 	isCertain = strings.HasPrefix(path, "/") && (path == word || !strings.HasPrefix(path, "/function/"))
-	if literal := patternSuffix.ReplaceAllString(path, ""); checkRulePath(literal) == "" {
+	if literal := patternSuffix.ReplaceAllString(path, ""); describePathProblem(literal) == "" {
 		return literal, isCertain
 	}
 	path = strings.TrimLeft(path, "/")

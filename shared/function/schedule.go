@@ -8,6 +8,8 @@ import (
 	_ "time/tzdata" // container images have no zone files, and a host's may be outdated
 )
 
+// readSchedule parses the JSON of SlimFaas/Schedule. A section is one JSON object, and its method whole reads
+// an integer field.
 func readSchedule(text string, diag *diagnostics) Schedule {
 	schedule := Default().Schedule
 	root, ok := parseJSONAnnotation(AnnotationSchedule, text, diag)
@@ -28,7 +30,7 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 		fieldName := fmt.Sprintf("WakeUp[%d]", i)
 		if timeText, ok := item.(string); !ok {
 			rules.reportInvalid(fieldName, item, "a local time HH:mm in quotes")
-		} else if minute, ok := minuteOfDay(timeText); !ok {
+		} else if minute, ok := parseMinuteOfDay(timeText); !ok {
 			rules.reportInvalid(fieldName, item, "a local time from 00:00 to 23:59")
 		} else {
 			schedule.Default.WakeUp = append(schedule.Default.WakeUp, formatTimeOfDay(minute))
@@ -38,7 +40,7 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 		timeText := s.text("Time", "00:00")
 		timeoutSeconds := s.whole("Value", 0, atLeast(0, "seconds"))
 		s.warnUnknownFields()
-		minute, ok := minuteOfDay(timeText)
+		minute, ok := parseMinuteOfDay(timeText)
 		if !ok {
 			s.reportInvalid("Time", timeText, "a local time from 00:00 to 23:59")
 			continue
@@ -52,8 +54,8 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 	return schedule.withLocation()
 }
 
-// minuteOfDay parses H:mm into minutes since midnight. Whitespace around either number is allowed.
-func minuteOfDay(text string) (int, bool) {
+// parseMinuteOfDay parses H:mm into minutes since midnight. Whitespace around either number is allowed.
+func parseMinuteOfDay(text string) (int, bool) {
 	hours, minutes, ok := strings.Cut(text, ":")
 	h, errH := strconv.ParseUint(strings.TrimSpace(hours), 10, 8)
 	m, errM := strconv.ParseUint(strings.TrimSpace(minutes), 10, 8)
@@ -138,7 +140,7 @@ func (s Specification) IdleTimeout(now time.Time) time.Duration {
 func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 	var next time.Time
 	zone := s.Schedule.location()
-	consider := func(rule string, delay time.Duration) {
+	updateNext := func(rule string, delay time.Duration) {
 		for _, at := range nearbyOccurrences(now, rule, zone) {
 			at = at.Add(delay)
 			if at.After(now) && (next.IsZero() || at.Before(next)) {
@@ -147,14 +149,14 @@ func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 		}
 	}
 	for _, rule := range s.Schedule.Default.WakeUp {
-		consider(rule, 0)
+		updateNext(rule, 0)
 	}
 	timeouts := s.Schedule.Default.ScaleDownTimeout
 	for _, rule := range timeouts {
-		consider(rule.Time, 1) // 1 ns later, because a rule applies strictly after its time
+		updateNext(rule.Time, 1) // 1 ns later, because a rule applies strictly after its time
 	}
 	if len(timeouts) == 1 {
-		consider("00:00", 0)
+		updateNext("00:00", 0)
 	}
 	return next, !next.IsZero()
 }
@@ -169,7 +171,7 @@ func sameDay(a, b time.Time, zone *time.Location) bool {
 // before now until one day after. It goes two days back because a clock change can move an occurrence to the
 // next day. SlimFaas for .NET uses the UTC day instead, which is wrong around midnight in zones far from UTC.
 func nearbyOccurrences(now time.Time, timeOfDay string, zone *time.Location) []time.Time {
-	minute, ok := minuteOfDay(timeOfDay)
+	minute, ok := parseMinuteOfDay(timeOfDay)
 	if !ok {
 		return nil
 	}

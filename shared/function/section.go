@@ -25,8 +25,9 @@ const maxItems = 1000
 //
 // The accessors report an invalid value as a problem and return the default.
 type section struct {
-	path        string // the annotation and field path, for messages
-	fields      map[string]any
+	path   string // the annotation and field path, for messages
+	fields map[string]any
+	// knownFields holds the names that an accessor has asked for. Any other field causes a warning.
 	knownFields map[string]bool
 	diag        *diagnostics
 }
@@ -160,7 +161,8 @@ func (s section) sections(name string) []section {
 // bounds is the inclusive range of an integer, and its unit.
 type bounds struct {
 	min, max int
-	unit     string
+	// unit is a plural noun for messages, such as "seconds", or empty for a plain count. See also timeUnits.
+	unit string
 }
 
 func (b bounds) String() string {
@@ -197,6 +199,8 @@ func (b bounds) contains(n int) bool { return n >= b.min && n <= b.max }
 
 func atLeast(minimum int, unit string) bounds { return bounds{minimum, math.MaxInt32, unit} }
 
+// parseIntValue converts a decoded JSON value to an integer, and reports whether it is valid and within b.
+// The value must be a number or, if b has a time unit, a duration string.
 func parseIntValue(value any, b bounds) (int, bool) {
 	if number, ok := value.(json.Number); ok {
 		return b.parse(number.String())
@@ -267,6 +271,7 @@ func (s section) wholes(name string, defaultValue []int, b bounds) []int {
 	return numbers
 }
 
+// boolean returns the bool in the named field, or defaultValue if it is absent or invalid.
 func (s section) boolean(name string, defaultValue bool) bool {
 	value, ok := s.get(name)
 	if !ok {
@@ -315,6 +320,7 @@ func (s section) positive(name, unit string) float64 {
 	return 0
 }
 
+// text returns the string in the named field, or defaultValue if it is absent, null or invalid.
 func (s section) text(name, defaultValue string) string {
 	value, ok := s.get(name)
 	if !ok || value == nil {

@@ -12,6 +12,8 @@ import "time"
 // in the function table, the list of functions that the leading scaler publishes to the edges. Fields must
 // therefore never be renamed, and their zero values must be harmless to older readers.
 type Specification struct {
+	// ReplicasMin is the replica count of an idle function, and ReplicasAtStart the count to which it is
+	// woken.
 	ReplicasMin     int `json:"ReplicasMin"`
 	ReplicasAtStart int `json:"ReplicasAtStart"`
 	// TimeoutSecondBeforeSetReplicasMin is the idle time in seconds after which the function scales down to
@@ -27,15 +29,17 @@ type Specification struct {
 	NumberParallelRequestPerPodSync int `json:"NumberParallelRequestPerPodSync,omitempty"`
 	// ReplicasStartAsSoonAsOneFunctionRetrieveARequest makes activity of any function count as activity of
 	// this one.
-	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool           `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
-	DependsOn                                        []string       `json:"DependsOn,omitempty"`
-	SubscribeEvents                                  []Subscription `json:"SubscribeEvents,omitempty"`
-	DefaultVisibility                                Visibility     `json:"DefaultVisibility"`
-	PathsStartWithVisibility                         []PathRule     `json:"PathsStartWithVisibility,omitempty"`
-	DefaultTrust                                     Trust          `json:"DefaultTrust"`
-	Configuration                                    Configuration  `json:"Configuration"`
-	Schedule                                         Schedule       `json:"Schedule"`
-	// Scale is nil without the annotation.
+	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
+	// DependsOn names the dependencies that must be ready before this function starts.
+	DependsOn       []string       `json:"DependsOn,omitempty"`
+	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`
+	// DefaultVisibility applies to the paths that match no rule in PathsStartWithVisibility.
+	DefaultVisibility        Visibility    `json:"DefaultVisibility"`
+	PathsStartWithVisibility []PathRule    `json:"PathsStartWithVisibility,omitempty"`
+	DefaultTrust             Trust         `json:"DefaultTrust"`
+	Configuration            Configuration `json:"Configuration"`
+	Schedule                 Schedule      `json:"Schedule"`
+	// Scale configures autoscaling by load or metrics. It is nil if the annotation is absent.
 	Scale *Scale `json:"Scale,omitempty"`
 	// Health (extension) is the readiness probe. If it is nil, the orchestrator's own probes apply.
 	Health *Health `json:"Health,omitempty"`
@@ -60,8 +64,8 @@ type Specification struct {
 	// FixPaths (extension) prepends /function/NAME to the absolute paths in the function's redirects and
 	// cookies.
 	FixPaths bool `json:"FixPaths,omitempty"`
-	// SessionAffinity (extension) pins a caller to a replica. It is "cookie", "client", "header:NAME", or
-	// empty for none.
+	// SessionAffinity (extension) pins a caller to a replica. It is "cookie", "client" (by IP address),
+	// "header:NAME", or empty for none.
 	SessionAffinity string `json:"SessionAffinity,omitempty"`
 	// StreamIdleTimeout (extension) is how long an idle stream keeps the function awake. Zero means
 	// indefinitely.
@@ -109,8 +113,8 @@ type Specification struct {
 // anything.
 type RequestFilter struct {
 	Path   string `json:"Path,omitempty"`   // normalized with NormalizePath
-	Query  string `json:"Query,omitempty"`  // name of a parameter
-	Header string `json:"Header,omitempty"` // name of a field
+	Query  string `json:"Query,omitempty"`  // name of a query parameter
+	Header string `json:"Header,omitempty"` // name of a header field
 	Value  string `json:"Value,omitempty"`  // required value of the parameter or field
 }
 
@@ -149,7 +153,8 @@ type PathRule struct {
 	Visibility Visibility `json:"Visibility"`
 }
 
-// Configuration holds timeouts and retries; durations are whole seconds, as users write them.
+// Configuration holds the timeouts and retries of sync calls, async calls and event deliveries
+// (DefaultPublish). Durations are whole seconds, as users write them.
 type Configuration struct {
 	DefaultSync    SyncConfiguration  `json:"DefaultSync"`
 	DefaultAsync   RetryConfiguration `json:"DefaultAsync"`
@@ -162,7 +167,7 @@ type SyncConfiguration struct {
 }
 
 // RetryConfiguration configures the attempts of async calls and events. There are at most
-// 1+len(TimeoutRetries).
+// 1+len(TimeoutRetries) attempts.
 type RetryConfiguration struct {
 	HttpTimeout       int   `json:"HttpTimeout"`       // seconds per attempt
 	TimeoutRetries    []int `json:"TimeoutRetries"`    // seconds to wait before each retry; empty disables retries
@@ -188,7 +193,7 @@ type Schedule struct {
 
 // ScheduleRules are the daily rules of a Schedule, in its time zone.
 type ScheduleRules struct {
-	WakeUp           []string           `json:"WakeUp,omitempty"` // "HH:mm"
+	WakeUp           []string           `json:"WakeUp,omitempty"` // times of day ("HH:mm") at which to wake
 	ScaleDownTimeout []ScaleDownTimeout `json:"ScaleDownTimeout,omitempty"`
 }
 
@@ -198,8 +203,10 @@ type ScaleDownTimeout struct {
 	Value int    `json:"Value"`
 }
 
-// Scale is the metric autoscaling annotation.
+// Scale is the parsed SlimFaas/Scale annotation, which configures autoscaling by load or metrics.
 type Scale struct {
+	// ReplicaMax caps the replica count, and ScrapeIntervalMilliseconds is how often metrics are read. Each
+	// is nil if the user did not set it.
 	ReplicaMax                 *int `json:"ReplicaMax"`
 	ScrapeIntervalMilliseconds *int `json:"ScrapeIntervalMilliseconds"`
 	// ScaleFromZero lets triggers with a Source wake the function.
@@ -228,7 +235,10 @@ type Source struct {
 
 // Trigger is one PromQL query and its threshold.
 type Trigger struct {
-	MetricType string  `json:"MetricType"` // AverageValue or Value
+	// MetricType is "AverageValue" if Threshold applies per replica, and "Value" if it applies to the query's
+	// result as it is, as in a Kubernetes HorizontalPodAutoscaler.
+	MetricType string `json:"MetricType"`
+	// MetricName names the trigger in explanations and metrics.
 	MetricName string  `json:"MetricName"`
 	Query      string  `json:"Query"`
 	Threshold  float64 `json:"Threshold"`
@@ -244,6 +254,8 @@ type Behavior struct {
 // ScaleDirection limits either scaling up or scaling down, like the scaling rules of a Kubernetes
 // HorizontalPodAutoscaler.
 type ScaleDirection struct {
+	// StabilizationWindowSeconds is how long earlier recommendations are taken into account, to prevent
+	// flapping.
 	StabilizationWindowSeconds int      `json:"StabilizationWindowSeconds"`
 	Policies                   []Policy `json:"Policies"`
 	// SelectPolicy is Max, Min or Disabled. If it is empty, scaling up uses the policy that allows the
@@ -255,7 +267,7 @@ type ScaleDirection struct {
 
 // Policy limits how much the replica count may change within a period.
 type Policy struct {
-	Type          string `json:"Type"` // Percent or Pods
+	Type          string `json:"Type"` // the unit of Value: "Percent" or "Pods" (replicas)
 	Value         int    `json:"Value"`
 	PeriodSeconds int    `json:"PeriodSeconds"`
 }

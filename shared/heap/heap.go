@@ -35,7 +35,7 @@ func EnsureHeadroom() (release func()) {
 		return func() {}
 	}
 	tuner := &gcTuner{gcPercent: defaultPercent}
-	tuner.adjust()
+	tuner.adjustAndRearm()
 	return tuner.release
 }
 
@@ -43,10 +43,13 @@ func EnsureHeadroom() (release func()) {
 type gcTuner struct {
 	mu        sync.Mutex
 	gcPercent int
-	released  bool
+	// released is true once tuning has stopped and Go's default has been restored.
+	released bool
 }
 
-func (g *gcTuner) adjust() {
+// adjustAndRearm sets the GC percentage for the current live heap, and arranges to run again after the next
+// collection.
+func (g *gcTuner) adjustAndRearm() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.released {
@@ -54,7 +57,7 @@ func (g *gcTuner) adjust() {
 	}
 	g.setPercent(gcPercentFor(liveBytes()))
 	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
-	runtime.AddCleanup(new([16]byte), (*gcTuner).adjust, g)
+	runtime.AddCleanup(new([16]byte), (*gcTuner).adjustAndRearm, g)
 }
 
 func (g *gcTuner) release() {

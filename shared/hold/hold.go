@@ -49,7 +49,8 @@ type Pause struct {
 	End     int64 // 0 while the function is paused
 }
 
-// ParsePause returns the pause that an override stands for, if any.
+// ParsePause returns the pause that an override stands for, if any. name is the name under which the override
+// is stored, and untilUnixMs is its expiry time.
 func ParsePause(name string, untilUnixMs int64) (Pause, bool) {
 	if functionKey, ok := strings.CutPrefix(name, activePausePrefix); ok {
 		return Pause{Subject: functionKey, Start: untilUnixMs - overrideLifetime.Milliseconds()}, true
@@ -67,6 +68,7 @@ func ParsePause(name string, untilUnixMs int64) (Pause, bool) {
 func ActivePauses(overrides []*wire.Override) map[string]Pause {
 	active := map[string]Pause{}
 	for _, o := range overrides {
+		// The override's Function field holds its name, which for a pause is a reserved one.
 		if p, ok := ParsePause(o.GetFunction(), o.GetUntilUnixMs()); ok && p.End == 0 {
 			active[p.Subject] = p
 		}
@@ -74,7 +76,7 @@ func ActivePauses(overrides []*wire.Override) map[string]Pause {
 	return active
 }
 
-// PauseOp returns the operation that starts a pause.
+// PauseOp returns the queue operation that starts a pause. functionKey is the result of PauseSubject.
 func PauseOp(functionKey string) *wire.Op {
 	return setOverrideOp(activePausePrefix+functionKey, 0, overrideLifetime)
 }
@@ -84,7 +86,7 @@ func PauseOp(functionKey string) *wire.Op {
 func ResumeOps(p Pause) []*wire.Op {
 	return []*wire.Op{
 		setOverrideOp(endedPausePrefix+p.Subject+"/"+strconv.FormatInt(p.Start, 10), 0, endedPauseRetention),
-		setOverrideOp(activePausePrefix+p.Subject, -1, 0),
+		setOverrideOp(activePausePrefix+p.Subject, -1 /* delete */, 0),
 	}
 }
 
@@ -118,7 +120,7 @@ func KeepAwakeOp(timeout time.Duration) *wire.Op {
 }
 
 // AllowSleepOp returns the operation that undoes KeepAwakeOp.
-func AllowSleepOp() *wire.Op { return setOverrideOp(keepAwakeName, -1, 0) }
+func AllowSleepOp() *wire.Op { return setOverrideOp(keepAwakeName, -1 /* delete */, 0) }
 
 // setOverrideOp returns the operation that stores an override. A replica count of -1 deletes it.
 func setOverrideOp(name string, replicas int32, ttl time.Duration) *wire.Op {

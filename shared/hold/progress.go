@@ -10,6 +10,7 @@ import (
 // Progress reports how many functions are awake after a request to wake them all. It is the response of
 // /keep-awake.
 type Progress struct {
+	// Ready is the number of functions that have a ready replica.
 	Ready   int        `json:"Ready"`
 	Pending []Function `json:"Pending"` // not ready yet
 	Skipped []Function `json:"Skipped"` // paused, or not scaled by SlimFaas and without replicas
@@ -37,6 +38,8 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 			hasReadyReplica = hasReadyReplica || replica.GetState() == wire.ReplicaState_REPLICA_STATE_READY
 			f.Reason = cmp.Or(replica.GetDetail(), f.Reason)
 		}
+		// The record's KeepAwake field is the scaler's response to the request: UNSPECIFIED if no scaler has
+		// applied it, and SKIPPED if the scaler will not wake this function.
 		switch {
 		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED:
 			f.Reason = "no scaler keeps it awake; check that one leads and is of this release"

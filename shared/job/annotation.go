@@ -12,7 +12,8 @@ import (
 )
 
 // Annotations that define a job on a Kubernetes CronJob, a container or an entry of the local manifest. Names
-// are case-sensitive.
+// are case-sensitive. AnnotationJob, set to "true", declares the job; each of the others sets the
+// corresponding field of Configuration.
 const (
 	AnnotationJob               = "SlimFaas/Job"
 	AnnotationImagesWhitelist   = "SlimFaas/JobImagesWhitelist"
@@ -36,8 +37,8 @@ func IsJob(annotations map[string]string) bool {
 func (c Configuration) WithAnnotations(annotations map[string]string) (Configuration, []error) {
 	var errs []error
 	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
-	c.ImagesWhitelist = typed.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil)
-	c.DependsOn = typed.SplitList(annotations[AnnotationDependsOn], nil)
+	c.ImagesWhitelist = typed.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil /* isSingleItem */)
+	c.DependsOn = typed.SplitList(annotations[AnnotationDependsOn], nil /* isSingleItem */)
 	c.Visibility = Visibility(strings.TrimSpace(annotations[AnnotationVisibility]))
 	c.JobCallbackFunction = strings.TrimSpace(annotations[AnnotationCallbackFunction])
 	if text, ok := annotations[AnnotationNumberParallelJob]; ok {

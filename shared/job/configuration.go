@@ -93,8 +93,9 @@ type Configuration struct {
 	// them. Nil means no limit. SlimFaas for .NET does not have this field.
 	ActiveDeadlineSeconds *int `json:"ActiveDeadlineSeconds,omitempty"`
 	// Resources is both the default for a run and the maximum that a request may ask for.
-	Resources    *Resources `json:"Resources"`
-	DependsOn    []string   `json:"DependsOn"` // functions kept ready before and during a run
+	Resources *Resources `json:"Resources"`
+	DependsOn []string   `json:"DependsOn"` // functions kept ready before and during a run
+	// Environments lists the environment variables of each run.
 	Environments []Variable `json:"Environments,omitempty"`
 	Schedules    []Schedule `json:"Schedules,omitempty"`
 	// JobCallbackFunction, if set, names the function that receives the result of each run. SlimFaas for .NET
@@ -134,9 +135,9 @@ func (c Configuration) Complete() (Configuration, []error) {
 		}
 		c.NumberParallelJob = 1
 	}
-	c.BackoffLimit = inRangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, report)
+	c.BackoffLimit = inRangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1 /* default */, report)
 	c.TtlSecondsAfterFinished = inRangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished",
-		MaxTTLSeconds, 60, report)
+		MaxTTLSeconds, 60 /* default */, report)
 	if c.ActiveDeadlineSeconds != nil {
 		if err := checkDeadline(*c.ActiveDeadlineSeconds); err != nil {
 			report(err)
@@ -170,16 +171,16 @@ func (c Configuration) Complete() (Configuration, []error) {
 	return c, errs
 }
 
-// inRangeOrDefault returns n if it is between 0 and limit, and otherwise fallback. A value that is set but out
-// of range is passed to report as an error.
-func inRangeOrDefault(n *int, field string, limit, fallback int, report func(error)) *int {
+// inRangeOrDefault returns n if it is between 0 and limit, and otherwise defaultValue. A value that is set
+// but out of range is passed to report as an error.
+func inRangeOrDefault(n *int, field string, limit, defaultValue int, report func(error)) *int {
 	if n != nil {
 		if *n >= 0 && *n <= limit {
 			return n
 		}
 		report(invalidField(field, fmt.Sprint(*n), "a number from 0 to %d", limit))
 	}
-	return &fallback
+	return &defaultValue
 }
 
 // trimNames trims whitespace from each item and drops empty ones.

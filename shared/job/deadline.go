@@ -8,6 +8,7 @@ import (
 // ReasonDeadlineExceeded is the failure reason of a run that exceeded its deadline.
 const ReasonDeadlineExceeded = "it ran longer than ActiveDeadlineSeconds allows"
 
+// validDeadlineFormat is the format string with which error messages describe a valid deadline.
 const validDeadlineFormat = "whole seconds from 1 to %d"
 
 func checkDeadline(seconds int) error {
@@ -17,9 +18,9 @@ func checkDeadline(seconds int) error {
 	return nil
 }
 
-// requestedDeadline validates the deadline that a request for a run asks for, and returns 0 if it asks for
-// none. Only the privilege level ConfigurationOwner, which the schedules in the job's own configuration have,
-// may exceed the configured deadline.
+// requestedDeadline validates the deadline of a run request and returns it, or 0 if the request sets none.
+// Only a ConfigurationOwner, that is, a schedule in the job's own configuration, may exceed the configured
+// deadline.
 func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds int, err error) {
 	if requested == nil {
 		return 0, nil

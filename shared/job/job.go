@@ -18,11 +18,14 @@ import (
 
 // Limits on configurations and requests.
 const (
-	MaxRequestBytes = 256 << 10 // of the JSON that asks for one run
+	MaxRequestBytes = 256 << 10 // size of the JSON request for one run
+	// MaxBackoffLimit is the largest number of retries of a failed run.
 	MaxBackoffLimit = 100
+	// MaxTTLSeconds is the longest time for which the pod or container of a finished run can be kept.
 	MaxTTLSeconds   = 30 * 24 * 60 * 60
-	MaxParallelRuns = 10_000 // per job
+	MaxParallelRuns = 10_000 // concurrent runs of one job
 
+	// MaxActiveDeadlineSeconds is the longest time limit of a run.
 	MaxActiveDeadlineSeconds = math.MaxInt32
 )
 
@@ -64,7 +67,7 @@ func RunName(job string, id [16]byte) string {
 // FieldError describes an invalid field value.
 type FieldError struct {
 	Field string // such as Resources.Limits.cpu
-	Value string // as written, shortened
+	Value string // the invalid value as the user wrote it, truncated to 80 runes
 	Want  string // what was expected, in words
 }
 
@@ -72,6 +75,8 @@ func (e *FieldError) Error() string {
 	return fmt.Sprintf("%s %q: expected %s", e.Field, e.Value, e.Want)
 }
 
+// invalidField returns a *FieldError. expectedFormat and args describe a valid value, in the manner of
+// fmt.Sprintf.
 func invalidField(field, value, expectedFormat string, args ...any) error {
 	return &FieldError{Field: field, Value: truncate(value), Want: fmt.Sprintf(expectedFormat, args...)}
 }

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// Request holds a caller's parameters for one run. Absent fields default to the configuration.
+// Request holds a caller's parameters for one run. Absent fields default to the fields of the same name in
+// Configuration, where they are described.
 type Request struct {
 	Args                    []string      `json:"Args"`
 	Image                   string        `json:"Image"`
@@ -21,10 +22,12 @@ type Request struct {
 	DependsOn               []string      `json:"DependsOn,omitempty"`
 }
 
-// Run is the specification of one execution of a job: a validated Request, which is sent as JSON. It omits
-// the configured image, resources and variables. The process that executes the run adds them with
-// Configuration.ApplyToRun, so that their values, which may be secret, are never stored or transmitted with
-// it.
+// Run specifies one execution of a job. NewRun makes it from a Request, and it is then stored and passed as
+// JSON to the process that executes it.
+//
+// Until that process calls Configuration.ApplyToRun, Image, Resources and Environments hold only the caller's
+// overrides. The configured values, which may be secret, are therefore never stored or transmitted with the
+// run.
 type Run struct {
 	Args                    []string      `json:"Args,omitempty"`
 	Image                   string        `json:"Image,omitempty"`         // empty selects the configured image
@@ -86,7 +89,7 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 		}
 	}
 	if request.Image != "" {
-		if caller != ConfigurationOwner && !c.permitsRequestedImage(request.Image) {
+		if caller != ConfigurationOwner && !c.isOwnOrWhitelistedImage(request.Image) {
 			return Run{}, invalidField("Image", request.Image,
 				"the image of the job's configuration, or one of its ImagesWhitelist")
 		}
@@ -120,7 +123,7 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 		if err := request.Resources.validate(); err != nil {
 			return Run{}, err
 		}
-		run.Resources = c.Resources.clamp(request.Resources)
+		run.Resources = c.Resources.clampRequested(request.Resources)
 	}
 	if request.DependsOn != nil {
 		run.DependsOn = trimNames(request.DependsOn)
@@ -154,6 +157,8 @@ func (c Configuration) ApplyToRun(run Run) Run {
 	return run
 }
 
+// checkEnvironment returns an error if a requested environment variable is malformed, or caller may not set
+// it.
 func (c Configuration) checkEnvironment(requested []Variable, caller Caller) error {
 	for i, variable := range requested {
 		field := fmt.Sprintf("Environments[%d]", i)
@@ -166,7 +171,7 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 		switch {
 		case variable.countSources() > 1:
 			return invalidField(field, variable.Name, "one of Value, SecretRef, ConfigMapRef, FieldRef and ResourceFieldRef")
-		case caller != ConfigurationOwner && !variable.isLiteral() && !c.permitsReference(variable):
+		case caller != ConfigurationOwner && !variable.isLiteral() && !c.allowsReference(variable):
 			return invalidField(field, variable.Name,
 				"a plain value, or a Secret or ConfigMap that the job's configuration names")
 		case caller == ExternalCaller && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
@@ -180,9 +185,9 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 
 var variableNamePattern = regexp.MustCompile(`^[A-Za-z_.-][A-Za-z0-9_.-]{0,252}$`)
 
-// permitsReference reports whether the configuration refers to the same Secret or ConfigMap as variable.
+// allowsReference reports whether the configuration refers to the same Secret or ConfigMap as variable.
 // References to pod fields are not secret and are always permitted.
-func (c Configuration) permitsReference(variable Variable) bool {
+func (c Configuration) allowsReference(variable Variable) bool {
 	return slices.ContainsFunc(c.Environments, func(configured Variable) bool {
 		switch {
 		case variable.SecretRef != nil:
@@ -194,16 +199,18 @@ func (c Configuration) permitsReference(variable Variable) bool {
 	}) || variable.SecretRef == nil && variable.ConfigMapRef == nil
 }
 
-// AllowsImage reports whether a run may use image: either requests are permitted to ask for it, or one of the
-// configured schedules uses it.
+// AllowsImage reports whether an already accepted run may be executed with image: it is the job's own image,
+// is whitelisted, or is used by one of the configured schedules. It is too permissive for validating a
+// request; use NewRun for that.
 func (c Configuration) AllowsImage(image string) bool {
-	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool {
+	return c.isOwnOrWhitelistedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool {
 		return s.Image == image
 	})
 }
 
-// permitsRequestedImage reports whether a request may name the image.
-func (c Configuration) permitsRequestedImage(image string) bool {
+// isOwnOrWhitelistedImage reports whether image is the job's own or matches ImagesWhitelist. These are the
+// images that a request may name.
+func (c Configuration) isOwnOrWhitelistedImage(image string) bool {
 	return image == c.Image || slices.ContainsFunc(c.ImagesWhitelist, func(pattern string) bool {
 		return matchWildcard(pattern, image)
 	})

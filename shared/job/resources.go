@@ -58,9 +58,9 @@ func (r *Resources) DockerLimits() (memory, nanoCPUs int64, err error) {
 	return memory, nanoCPUs, nil
 }
 
-// clamp returns the requested resources, each capped at its value in r. Resources that r does not name are
+// clampRequested returns the requested resources, each capped at its value in r. Resources that r does not name are
 // dropped.
-func (r *Resources) clamp(requested *Resources) *Resources {
+func (r *Resources) clampRequested(requested *Resources) *Resources {
 	return &Resources{
 		Requests: clampQuantities(r.Requests, requested.Requests), Limits: clampQuantities(r.Limits, requested.Limits),
 	}

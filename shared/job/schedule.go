@@ -21,7 +21,7 @@ const (
 // Schedule starts runs at the times of a cron expression.
 type Schedule struct {
 	Request
-	Schedule string `json:"Schedule"`           // five fields, see package cron
+	Schedule string `json:"Schedule"`           // a five-field cron expression
 	TimeZone string `json:"TimeZone,omitempty"` // an IANA zone; empty means UTC
 	// ConcurrencyPolicy and StartingDeadlineSeconds work as in a Kubernetes CronJob. Like Since, they do not
 	// exist in SlimFaas for .NET.

@@ -10,13 +10,16 @@ import (
 // Status is the public view of a run, which is one execution of a job. It is the response of
 // /job/{name}/{id}, and the body sent to a JobCallbackFunction.
 type Status struct {
-	ID         string  `json:"Id"`
-	Name       string  `json:"Name"` // name of the process, container or Kubernetes Job
-	Job        string  `json:"Job"`
-	State      string  `json:"State"`
-	Attempts   uint32  `json:"Attempts"`
-	ExitCode   *int32  `json:"ExitCode"`
-	Reason     *string `json:"Reason"`
+	ID   string `json:"Id"`
+	Name string `json:"Name"` // name of the process, container or Kubernetes Job
+	Job  string `json:"Job"`
+	// State is Queued, Pending, Running, Succeeded, Failed or Cancelled.
+	State    string `json:"State"`
+	Attempts uint32 `json:"Attempts"`
+	// ExitCode is nil until the run has finished, and if it was never attempted.
+	ExitCode *int32  `json:"ExitCode"`
+	Reason   *string `json:"Reason"`
+	// The times are in RFC 3339 format, and nil until the event has happened.
 	QueuedAt   *string `json:"QueuedAt"`
 	StartedAt  *string `json:"StartedAt"`
 	FinishedAt *string `json:"FinishedAt"`
@@ -45,6 +48,7 @@ func StatusOf(run *wire.JobRun) Status {
 	return status
 }
 
+// formatTime formats a time as RFC 3339 in UTC. It returns nil for 0, which means unset.
 func formatTime(unixMs int64) *string {
 	if unixMs == 0 {
 		return nil

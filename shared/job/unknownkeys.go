@@ -39,6 +39,8 @@ func Warnings(annotations map[string]string) []string {
 	return warnings
 }
 
+// unknownKeyWarning returns a warning that name is ignored, and suggests the closest of the known names.
+// keyDescription says what name was expected to be, as in "annotation of a job".
 func unknownKeyWarning(name, keyDescription string, known []string) string {
 	text := fmt.Sprintf("%s is no %s and is ignored", printable.Escape(truncate(name)), keyDescription)
 	if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
@@ -54,7 +56,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 	if json.Unmarshal(body, &fields) != nil {
 		return nil // the decoder reports this with a better message
 	}
-	known := fieldNames(reflect.TypeOf(prototype))
+	known := structFieldNames(reflect.TypeOf(prototype))
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
 			continue
@@ -66,7 +68,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 	return nil
 }
 
-func fieldNames(t reflect.Type) []string {
+func structFieldNames(t reflect.Type) []string {
 	var names []string
 	for _, field := range reflect.VisibleFields(t) {
 		if !field.Anonymous {

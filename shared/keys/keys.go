@@ -35,7 +35,8 @@ const (
 )
 
 // secretsByRole lists the secrets that ProvisionProcess copies into the directory of a process with each
-// role.
+// role. A .seed file is a private key for the NATS bus and a .pub file its public key; routes.password is the
+// password with which the bus servers connect to one another.
 var secretsByRole = map[string][]string{
 	"edge": {"bus-edge.seed", "token-edge"},
 	"queue": {"bus-queue.seed", "bus-edge.pub", "bus-queue.pub", "bus-scaler.pub", "routes.password", "token-edge",
@@ -70,16 +71,17 @@ func EnsureSecrets(dir string) error {
 	return nil
 }
 
-// ProvisionProcess prepares the subdirectory name of dir for one process. It writes only the secrets that role needs,
-// and a new certificate for role, name and extraNames. The CA is created on first use.
-func ProvisionProcess(dir, role, name string, extraNames ...string) error {
+// ProvisionProcess prepares the secrets of one process in the subdirectory processName of dir. It copies only
+// the secrets that role (edge, queue or scaler) needs, and issues a new certificate whose DNS names are role,
+// processName and extraNames. The CA is created on first use.
+func ProvisionProcess(dir, role, processName string, extraNames ...string) error {
 	issuer, err := loadOrCreateCA(filepath.Join(dir, AuthorityDir))
 	if err != nil {
 		return err
 	}
-	processDir := filepath.Join(dir, name)
+	processDir := filepath.Join(dir, processName)
 	if err := os.MkdirAll(processDir, 0o700); err != nil {
-		return fmt.Errorf("creating the secrets directory of %s: %w", name, err)
+		return fmt.Errorf("creating the secrets directory of %s: %w", processName, err)
 	}
 	for _, file := range secretsByRole[role] {
 		value, err := secret.Read(dir, file)
@@ -90,8 +92,8 @@ func ProvisionProcess(dir, role, name string, extraNames ...string) error {
 			return err
 		}
 	}
-	return issuer.Write(processDir, nil, time.Now().Add(CertificateValidity),
-		append([]string{role, name}, extraNames...)...)
+	return issuer.Write(processDir, nil /* trust only this CA */, time.Now().Add(CertificateValidity),
+		append([]string{role, processName}, extraNames...)...)
 }
 
 // loadOrCreateCA loads the CA in dir, or creates a new one if that is unreadable or close to expiry.
@@ -111,7 +113,8 @@ func loadOrCreateCA(dir string) (*tlsconf.Authority, error) {
 	return ca, ca.Save(certFile, keyFile)
 }
 
-// ensureBusKey creates the nkey seed if it is missing, and writes its public key.
+// ensureBusKey creates the private NATS key (the nkey seed) name.seed if it is missing, and writes its public
+// key to name.pub.
 func ensureBusKey(dir, name string) error {
 	seed, err := secret.Read(dir, name+".seed")
 	var pair nkeys.KeyPair

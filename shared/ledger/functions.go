@@ -13,8 +13,8 @@ import (
 const maxReplicas = 1024
 
 // Functions is the versioned record (the ledger) of what an agent runs: its functions, and the SlimFaas
-// components. An agent is the process that starts replicas on one machine; scalers watch this record and send
-// it scale requests. A function's state is called a workload.
+// components (edges, queue nodes and scalers). An agent is the process that starts replicas on one machine;
+// scalers watch this record and send it scale requests. A function's state is called a workload.
 type Functions struct {
 	eventLog
 	workloads  map[string]wire.LocalWorkload
@@ -116,7 +116,7 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
 			request.Function, localapi.ErrInvalid)
 	case request.IfRevision != state.Revision:
-		return false, conflictError("scaling", state, request.IfRevision)
+		return false, revisionConflictError("scaling", state, request.IfRevision)
 	}
 	return request.Replicas != state.Wanted, nil
 }
@@ -132,13 +132,14 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 		return false, fmt.Errorf("waking %q: %w", request.Function, localapi.ErrUnknownFunction)
 	case state.Wanted > 0:
 		return false, nil
+	// IfRevision is the revision that the request expects the function to have; 0 accepts any.
 	case request.IfRevision != 0 && request.IfRevision != state.Revision:
-		return false, conflictError("waking", state, request.IfRevision)
+		return false, revisionConflictError("waking", state, request.IfRevision)
 	}
 	return true, nil
 }
 
-func conflictError(action string, state wire.LocalWorkload, expectedRevision uint64) error {
+func revisionConflictError(action string, state wire.LocalWorkload, expectedRevision uint64) error {
 	return fmt.Errorf("%s %s if its revision is %d: %w (%d)",
 		action, state.Name, expectedRevision, localapi.ErrConflict, state.Revision)
 }

@@ -29,7 +29,7 @@ type eventLog struct {
 	feed *localapi.Feed
 
 	mu           sync.Mutex // guards the fields below, and the maps in Functions and Runs
-	highestEpoch uint64     // of any request so far
+	highestEpoch uint64     // the highest epoch of any request so far
 	lastRevision uint64
 }
 
@@ -50,8 +50,9 @@ func (l *eventLog) Watchers() int { return l.feed.WatcherCount() }
 // Unwatch ends a watch. It does nothing if the watch has already ended.
 func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
 
-// checkAndAdvanceEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a later
-// check rejects it, because the request proves that a newer leader exists.
+// checkAndAdvanceEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a
+// later check rejects it, because the request proves that a newer leader exists. action (such as "scaling")
+// and name, the function or run concerned, are only for the error message.
 func (l *eventLog) checkAndAdvanceEpoch(action, name string, epoch uint64) error {
 	if epoch < l.highestEpoch {
 		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrStaleEpoch, l.highestEpoch)

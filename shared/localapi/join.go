@@ -39,7 +39,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	stream := &joinStream{w: w, controller: http.NewResponseController(w), cancel: cancel}
+	stream := &joinStream{w: w, controller: http.NewResponseController(w), cancelJoin: cancel}
 	err := s.opts.Joins.Join(ctx, request, stream.send)
 	if err == nil {
 		return
@@ -57,7 +57,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 type joinStream struct {
 	w          http.ResponseWriter
 	controller *http.ResponseController
-	cancel     func() // called when a write fails
+	cancelJoin func() // called when a write fails
 	hasWritten bool
 }
 
@@ -78,19 +78,23 @@ func (j *joinStream) send(message wire.LocalJoined) {
 		err = j.controller.Flush()
 	}
 	if err != nil {
-		j.cancel()
+		j.cancelJoin()
 	}
 }
 
 // Errors returned by Client.Join.
 var (
-	ErrJoinUnsupported       = errors.New("the stack that runs is of an older release, and takes nothing in")
-	ErrSupervisorExited      = errors.New("the supervisor has ended")
+	// ErrJoinUnsupported means that the running supervisor is of a release without the join route.
+	ErrJoinUnsupported = errors.New("the stack that runs is of an older release, and takes nothing in")
+	// ErrSupervisorExited means that the response stream ended after the join was accepted.
+	ErrSupervisorExited = errors.New("the supervisor has ended")
+	// ErrSupervisorUnavailable means that the supervisor cannot be reached or is stopping.
 	ErrSupervisorUnavailable = errors.New("the supervisor takes nothing any more")
 )
 
 // JoinRejectedError is the error with which the supervisor rejects or ends a join.
 type JoinRejectedError struct {
+	// Status is the HTTP status of the response. It is 200 if the join failed after it was accepted.
 	Status int
 	Reason string
 }

@@ -33,7 +33,7 @@ func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(
 	return nil
 }
 
-// The test also checks that unknown fields, as another release may send them, are ignored.
+// The test also checks that unknown JSON fields, which another release may send, are ignored.
 func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -31,10 +31,13 @@ const (
 	maxBodyBytes = 512 << 10 // enough for a run with its arguments
 	readTimeout  = 5 * time.Second
 	writeTimeout = 5 * time.Second // for each write of a streamed response
+	// pingInterval is the longest time for which a watch stays without an event.
 	pingInterval = 2 * time.Second
 )
 
-// Errors with which a Backend rejects a request. The comments give the resulting HTTP status.
+// Errors with which a Backend rejects a request. The comments give the resulting HTTP status. ErrStaleEpoch
+// means that the request comes from a deposed leader, and ErrConflict that the function has changed since the
+// revision that the request names.
 var (
 	ErrUnknownFunction = errors.New("no such function")                  // 404
 	ErrStaleEpoch      = errors.New("an epoch above this one was seen")  // 412
@@ -86,15 +89,16 @@ type Options struct {
 	// Consumers lists the processes whose resource usage is measured. If it is nil, the usage route is
 	// absent.
 	Consumers func(ctx context.Context) []Consumer
-	// Restart serves wire.LocalPathRestart, and returns the errors of Backend. If it is nil, the route is absent.
+	// Restart handles a request to restart a function's replicas, and returns the same errors as Backend. If
+	// it is nil, the route is absent.
 	Restart func(request wire.LocalRestart) error
 }
 
 // Server serves the agent API.
 type Server struct {
-	opts  Options
-	http  *http.Server
-	meter usageMeter
+	opts       Options
+	http       *http.Server
+	usageMeter usageMeter
 }
 
 // New returns a server with the given options.
@@ -104,6 +108,7 @@ func New(o Options) *Server {
 	mux.HandleFunc("GET "+wire.LocalPathWatch, s.watchHandler(o.Backend.Watch, o.Backend.Unwatch))
 	mux.HandleFunc("POST "+wire.LocalPathScale, func(w http.ResponseWriter, r *http.Request) {
 		newMutationHandler(s, func(request wire.LocalScale) (wire.LocalScaled, error) {
+			// End asks for removed replicas to be terminated, even those that would normally only be paused.
 			request.End = r.URL.Query().Get("end") == "true"
 			return o.Backend.Scale(request)
 		})(w, r)

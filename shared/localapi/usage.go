@@ -36,8 +36,9 @@ type Reading struct {
 
 // usageMeter computes memory and CPU usage from successive readings. It measures only on request.
 type usageMeter struct {
-	mu           sync.Mutex // held during a measurement
-	currentRound int        // counts the measurements
+	mu sync.Mutex // held during a measurement
+	// currentRound is the number of measurements so far; a round is one call of measure.
+	currentRound int
 	statesByID   map[string]*consumerState
 }
 
@@ -45,13 +46,13 @@ type usageMeter struct {
 type consumerState struct {
 	lastReadRound int     // the round in which it was last read
 	lastReading   Reading // zero before the first reading
-	cores         float64 // CPU usage between the last two readings; negative if unknown
+	cores         float64 // CPU cores used between the last two readings; negative if unknown
 }
 
 func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), measureTimeout)
 	defer cancel()
-	writeJSON(w, http.StatusOK, s.meter.measure(ctx, s.opts.Consumers(ctx)))
+	writeJSON(w, http.StatusOK, s.usageMeter.measure(ctx, s.opts.Consumers(ctx)))
 }
 
 // measure reads the least recently read consumers, discards the state of those that no longer exist, and
@@ -86,6 +87,7 @@ func (m *usageMeter) measure(ctx context.Context, consumers []Consumer) wire.Loc
 	return m.aggregate(consumers)
 }
 
+// record stores a reading, and derives the CPU usage from the previous one.
 func (s *consumerState) record(reading Reading) {
 	// A consumer's CPU time is a sum over its processes, so it can decrease when one of them exits. Such an
 	// interval is skipped.
@@ -115,7 +117,7 @@ func (t *usageTotal) add(state *consumerState) {
 }
 
 // aggregate returns the mean usage per replica of each function, and the total of the SlimFaas components.
-// The total is reported only if it covers every component.
+// The total is reported only if it covers every component. Cores is -1 where the CPU usage is unknown.
 func (m *usageMeter) aggregate(consumers []Consumer) wire.LocalUsage {
 	totals := map[string]usageTotal{}
 	for _, c := range consumers {

@@ -23,6 +23,7 @@ func steadyConsumer(id, function string, memory int64, cores float64) Consumer {
 	}}
 }
 
+// failingConsumer returns a process whose usage cannot be read.
 func failingConsumer(id, function string) Consumer {
 	return Consumer{ID: id, Function: function, Read: func(context.Context) (Reading, error) {
 		return Reading{}, errors.New("it has ended")

@@ -40,7 +40,8 @@ const (
 	maxPendingBytes    = 64 << 20
 	// flushTimeout bounds a Flush whose context has no earlier deadline.
 	flushTimeout = 2 * time.Second
-	drainTimeout = 5 * time.Second
+	// closeTimeout limits how long Close waits for running handlers.
+	closeTimeout = 5 * time.Second
 	// maxReplies limits the replies that one RequestMany collects.
 	maxReplies = 1024
 )
@@ -81,8 +82,8 @@ type Bus struct {
 
 	mu              sync.Mutex // guards the fields below
 	reconnectHooks  []*func()
-	runningHandlers sync.WaitGroup // none is added once closing is set
-	closing         bool
+	runningHandlers sync.WaitGroup // no handler starts once isClosing is set
+	isClosing       bool
 
 	replyStreams replyStreams
 }
@@ -103,17 +104,17 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		nats.Name(o.Name),
 		nats.Timeout(dialTimeout),
 		nats.RetryOnFailedConnect(true),
-		nats.MaxReconnects(-1),
+		nats.MaxReconnects(-1), // never stop reconnecting
 		nats.ReconnectWait(reconnectWait),
 		nats.ReconnectJitter(reconnectJitter, reconnectJitter),
-		nats.ReconnectBufSize(-1), // a late message is worse than a lost one
+		nats.ReconnectBufSize(-1), // no buffering: a late message is worse than a lost one
 		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(maxPingsOutstanding),
-		nats.DrainTimeout(drainTimeout),
+		nats.DrainTimeout(closeTimeout),
 		nats.IgnoreAuthErrorAbort(), // keys are renewed while programs run
 		nats.ErrorHandler(b.onError),
-		nats.ConnectHandler(func(*nats.Conn) { b.onConnect(false); close(firstConnect) }),
-		nats.ReconnectHandler(func(*nats.Conn) { b.onConnect(true) }),
+		nats.ConnectHandler(func(*nats.Conn) { b.onConnect(false /* reconnected */); close(firstConnect) }),
+		nats.ReconnectHandler(func(*nats.Conn) { b.onConnect(true /* reconnected */) }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			b.connected.Store(false)
 			if err != nil {
@@ -248,11 +249,12 @@ func (b *Bus) Respond(reply string, m proto.Message) error {
 // The subscription is certain to be active only after a Flush. stop unsubscribes without waiting for a
 // running handler.
 func (b *Bus) Subscribe(subject string, handle func(msg []byte, reply string)) (stop func(), err error) {
-	return b.subscribe(subject, "", func(m *nats.Msg) { handle(m.Data, m.Reply) })
+	return b.subscribe(subject, "" /* no queue group */, func(m *nats.Msg) { handle(m.Data, m.Reply) })
 }
 
-// SubscribeShared is like Subscribe, but the server delivers each message to only one member of the queue
-// group. A member leaves the group when its connection closes, so one that hangs keeps receiving its share.
+// SubscribeShared is like Subscribe, but the server delivers each message to only one of the subscribers that
+// name the same group (a NATS queue group). A subscriber leaves the group when its connection closes, so one
+// that hangs keeps receiving its share.
 func (b *Bus) SubscribeShared(subject, group string, handle func(msg []byte, reply string)) (stop func(), err error) {
 	return b.subscribe(subject, group, func(m *nats.Msg) { handle(m.Data, m.Reply) })
 }
@@ -260,7 +262,7 @@ func (b *Bus) SubscribeShared(subject, group string, handle func(msg []byte, rep
 func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop func(), err error) {
 	s, err := b.conn.QueueSubscribe(subject, group, func(m *nats.Msg) {
 		b.mu.Lock()
-		if b.closing {
+		if b.isClosing {
 			b.mu.Unlock()
 			return
 		}
@@ -357,7 +359,7 @@ func (b *Bus) RequestMany(
 // the client is disconnected, it waits only for the handlers.
 func (b *Bus) Close() {
 	b.mu.Lock()
-	b.closing = true
+	b.isClosing = true
 	b.mu.Unlock()
 	connected := b.connected.Load()
 	b.callWithoutBlocking(func() {
@@ -376,7 +378,7 @@ func (b *Bus) Close() {
 	}()
 	select {
 	case <-done:
-	case <-time.After(drainTimeout):
+	case <-time.After(closeTimeout):
 		b.log.Warn("bus handlers still running after the close timeout")
 	}
 }

@@ -18,24 +18,26 @@ type fakeServer struct {
 
 	mu       sync.Mutex // guards the fields below
 	listener net.Listener
-	clients  map[*serverClient]bool
+	clients  map[*clientConn]bool
 	wg       sync.WaitGroup
 }
 
-type serverClient struct {
-	conn         net.Conn
-	mu           sync.Mutex // guards writes and subjectsByID
-	subjectsByID map[string]string
+// clientConn is the fake server's side of one client connection.
+type clientConn struct {
+	conn                     net.Conn
+	mu                       sync.Mutex // guards writes to conn, and the map below
+	subjectsBySubscriptionID map[string]string
 }
 
 func startServer(t *testing.T) *fakeServer {
 	t.Helper()
-	s := &fakeServer{addr: "127.0.0.1:0", clients: map[*serverClient]bool{}}
+	s := &fakeServer{addr: "127.0.0.1:0", clients: map[*clientConn]bool{}}
 	s.start(t)
 	t.Cleanup(s.stop)
 	return s
 }
 
+// start listens on s.addr, so a server that is restarted after stop keeps its address.
 func (s *fakeServer) start(t *testing.T) {
 	t.Helper()
 	l, err := net.Listen("tcp", s.addr)
@@ -51,7 +53,7 @@ func (s *fakeServer) start(t *testing.T) {
 			if err != nil {
 				return
 			}
-			c := &serverClient{conn: conn, subjectsByID: map[string]string{}}
+			c := &clientConn{conn: conn, subjectsBySubscriptionID: map[string]string{}}
 			s.mu.Lock()
 			s.clients[c] = true
 			s.mu.Unlock()
@@ -71,16 +73,16 @@ func (s *fakeServer) stop() {
 	s.wg.Wait()
 }
 
-func (c *serverClient) write(format string, a ...any) {
+func (c *clientConn) write(format string, a ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fmt.Fprintf(c.conn, format, a...)
 }
 
-func (c *serverClient) matchingSubscriptions(subject string) (subscriptionIDs []string) {
+func (c *clientConn) matchingSubscriptions(subject string) (subscriptionIDs []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for sid, pattern := range c.subjectsByID {
+	for sid, pattern := range c.subjectsBySubscriptionID {
 		prefix, _ := strings.CutSuffix(pattern, "*")
 		if pattern == subject || (prefix != pattern && strings.HasPrefix(subject, prefix)) {
 			subscriptionIDs = append(subscriptionIDs, sid)
@@ -89,7 +91,7 @@ func (c *serverClient) matchingSubscriptions(subject string) (subscriptionIDs []
 	return subscriptionIDs
 }
 
-func (s *fakeServer) serve(c *serverClient) {
+func (s *fakeServer) serve(c *clientConn) {
 	defer func() {
 		c.conn.Close()
 		s.mu.Lock()
@@ -112,11 +114,11 @@ func (s *fakeServer) serve(c *serverClient) {
 			c.write("PONG\r\n")
 		case "SUB":
 			c.mu.Lock()
-			c.subjectsByID[args[len(args)-1]] = args[1]
+			c.subjectsBySubscriptionID[args[len(args)-1]] = args[1]
 			c.mu.Unlock()
 		case "UNSUB":
 			c.mu.Lock()
-			delete(c.subjectsByID, args[1])
+			delete(c.subjectsBySubscriptionID, args[1])
 			c.mu.Unlock()
 		case "PUB":
 			size, _ := strconv.Atoi(args[len(args)-1])
@@ -133,7 +135,9 @@ func (s *fakeServer) serve(c *serverClient) {
 	}
 }
 
-func (s *fakeServer) deliverToSubscribers(sender *serverClient, subject, reply string, body []byte) {
+// deliverToSubscribers sends a message to every matching subscription. If a request has no subscriber, its
+// sender gets the "no responders" status, 503.
+func (s *fakeServer) deliverToSubscribers(sender *clientConn, subject, reply string, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delivered := false

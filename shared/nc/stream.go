@@ -16,8 +16,9 @@ import (
 type replyStreams struct {
 	mu          sync.Mutex // guards the fields below
 	inboxPrefix string     // subject prefix of all replies; empty until the first stream
-	lastID      uint64
-	handlers    map[string]func(reply []byte, err error) // keyed by the last token of the reply subject
+	// lastID is the ID of the most recently opened stream.
+	lastID   uint64
+	handlers map[string]func(reply []byte, err error) // keyed by stream ID, which ends the reply subject
 }
 
 // RequestStream publishes m as a request, and passes each reply to handle until stop is called. Replies are
@@ -52,7 +53,7 @@ func (b *Bus) openReplyStream(handle func(reply []byte, err error)) (inbox strin
 	defer streams.mu.Unlock()
 	if streams.inboxPrefix == "" {
 		prefix := b.conn.NewInbox()
-		if _, err := b.subscribe(prefix+".*", "", b.dispatchReply); err != nil {
+		if _, err := b.subscribe(prefix+".*", "" /* no queue group */, b.dispatchReply); err != nil {
 			return "", nil, err
 		}
 		streams.inboxPrefix, streams.handlers = prefix, map[string]func([]byte, error){}
