@@ -89,8 +89,8 @@ type Options struct {
 	// Consumers lists the processes whose resource usage is measured. If it is nil, the usage route is
 	// absent.
 	Consumers func(ctx context.Context) []Consumer
-	// Restart handles a request to restart a function's replicas, and returns the same errors as Backend. If
-	// it is nil, the route is absent.
+	// Restart handles a request to restart a function or another process of the stack, and returns the same
+	// errors as Backend. If it is nil, the route is absent.
 	Restart func(request wire.LocalRestart) error
 }
 
