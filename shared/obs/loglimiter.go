@@ -24,18 +24,19 @@ type LogLimiter struct {
 
 // logWindow is the state of one kind during the current logLimitInterval.
 type logWindow struct {
-	suppressedCount int                // lines since the last one written
-	writeNewest     func(repeated int) // writes the newest suppressed line; nil if there is none
+	suppressedCount int                       // lines since the last one written
+	writeNewest     func(suppressedCount int) // writes the newest suppressed line; nil if there is none
 }
 
 // Write calls write, which logs one line, subject to the rate limit of kind. If the limit allows, write is
 // called immediately. Otherwise it is called within a second on another goroutine, unless a newer line of the
 // same kind replaces it. write's argument is the number of suppressed lines, which it should include in its
 // message.
-func (l *LogLimiter) Write(kind string, write func(repeated int)) {
+func (l *LogLimiter) Write(kind string, write func(suppressedCount int)) {
 	l.mu.Lock()
 	window := l.windowsByKind[kind]
 	if window == nil && len(l.windowsByKind) >= maxLogKinds {
+		// The empty kind holds the limit that all further kinds share.
 		kind = ""
 		window = l.windowsByKind[kind]
 	}
@@ -68,5 +69,6 @@ func (l *LogLimiter) endWindow(kind string) {
 	window.writeNewest, window.suppressedCount = nil, 0
 	l.mu.Unlock()
 	time.AfterFunc(logLimitInterval, func() { l.endWindow(kind) })
+	// The newest line is written after all, so it does not count as suppressed.
 	write(suppressed - 1)
 }

@@ -14,12 +14,14 @@ func TestLogLimiterWritesOneLinePerSecondWithCount(t *testing.T) {
 		var limiter LogLimiter
 		var mu sync.Mutex // write is called by timers, too
 		writtenLines, reportedEvents := 0, 0
-		write := func(repeated int) {
+		write := func(suppressedCount int) {
 			mu.Lock()
 			defer mu.Unlock()
 			writtenLines++
-			reportedEvents += 1 + repeated
+			reportedEvents += 1 + suppressedCount
 		}
+		// snapshot returns the lines written, the events that they account for, and the number of tracked
+		// kinds.
 		snapshot := func() (int, int, int) {
 			synctest.Wait()
 			mu.Lock()
@@ -28,7 +30,7 @@ func TestLogLimiterWritesOneLinePerSecondWithCount(t *testing.T) {
 			defer limiter.mu.Unlock()
 			return writtenLines, reportedEvents, len(limiter.windowsByKind)
 		}
-		for range 1000 { // two seconds and a half
+		for range 1000 { // takes 2.5 s in total
 			limiter.Write("handshake", write)
 			time.Sleep(2500 * time.Microsecond)
 		}
@@ -44,7 +46,7 @@ func TestLogLimiterWritesOneLinePerSecondWithCount(t *testing.T) {
 		if writtenLines, _, kinds := snapshot(); writtenLines != 5 || kinds != 1 {
 			t.Errorf("%d lines: the first after a pause is written at once", writtenLines)
 		}
-		for i := range 10_000 { // each of its own kind
+		for i := range 10_000 { // each line has a different kind
 			limiter.Write(fmt.Sprint(i), write)
 		}
 		if writtenLines, _, _ := snapshot(); writtenLines > 5+maxLogKinds+1 {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
+// devVersion is the Version of a build that has no version of its own.
 const devVersion = "dev"
 
 // Version is the build's version, set with -ldflags "-X github.com/slimfaas/slimfaas/shared/obs.Version=…".

@@ -25,7 +25,7 @@ func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 		}()
 		for desc := range descs {
 			match := descPattern.FindStringSubmatch(desc.String())
-			if match == nil { // the library's format has changed: make that visible in the inventory
+			if match == nil { // the library's format has changed; list the raw text so that the comparison fails
 				lines = append(lines, "metric "+desc.String())
 				continue
 			}

@@ -44,7 +44,10 @@ var (
 	// exceptionHeaderPattern matches the first line of an exception's message.
 	exceptionHeaderPattern = compileLinePattern(
 		`(?:Caused by: |Exception in thread ".*" |Unhandled exception\. )?[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::.*)?`)
-	logLinePattern       = compileLinePattern(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
+	// logLinePattern matches an ordinary log line: one that starts with a digit, a bracket, a brace or a log
+	// level.
+	logLinePattern = compileLinePattern(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
+	// compilerErrorPattern matches an error of the Rust, Java or Kotlin compiler.
 	compilerErrorPattern = compileLinePattern(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
 )
 

@@ -27,7 +27,7 @@ type parserState int
 const (
 	stateText          parserState = iota
 	stateEscape                    // after ESC
-	stateCSI                       // after ESC [: parameters follow, up to a final character
+	stateCSI                       // in a control sequence, after ESC [: parameters follow, up to a final character
 	stateControlString             // after ESC ] or similar: text follows, up to BEL or ESC \
 	stateAfterCR                   // after a carriage return
 )

@@ -31,6 +31,7 @@ const (
 
 // Prober sends readiness probes. The zero value uses the default dialer.
 type Prober struct {
+	// UserAgent is the User-Agent header of HTTP probes.
 	UserAgent string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	Connect   time.Duration // the timeout for connecting; if 0, only the context applies
@@ -102,10 +103,11 @@ func (p Prober) probeOnce(ctx context.Context, target *url.URL, health *function
 		return nil, err
 	}
 	defer conn.Close()
+	// Without a path this is a TCP probe, for which connecting is enough.
 	if health.Path == "" {
 		return nil, nil
 	}
-	return p.get(ctx, conn, target, health)
+	return p.probeHTTP(ctx, conn, target, health)
 }
 
 func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -125,9 +127,12 @@ func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (p Prober) get(
+// probeHTTP sends a GET request for target on conn and checks the response. Its results are those of
+// probeOnce.
+func (p Prober) probeHTTP(
 	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health,
 ) (next *url.URL, err error) {
+	// A deadline in the past interrupts blocked I/O when ctx is done.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
@@ -190,6 +195,8 @@ func sameHostRedirect(requestURL *url.URL, response *http.Response) *url.URL {
 	return redirectURL
 }
 
+// checkResponse returns nil if the response shows that the replica is ready: its status is from 200 to 399,
+// and its body contains health.Contains, if set. It closes the body.
 func checkResponse(ctx context.Context, response *http.Response, health *function.Health) error {
 	defer response.Body.Close()
 	if response.StatusCode < 200 || response.StatusCode > 399 {
@@ -235,7 +242,7 @@ func ToWire(health *function.Health) *wire.Probe {
 	}
 }
 
-// FromWire converts a TCP or HTTP probe from ToWire back.
+// FromWire is the inverse of ToWire for a TCP or HTTP probe.
 func FromWire(p *wire.Probe) *function.Health {
 	return &function.Health{Path: p.GetPath(), Port: int(p.GetPort()), Headers: p.GetHeaders(), Contains: p.GetContains()}
 }

@@ -57,6 +57,7 @@ func (p Prober) ProbeIdleConnection(
 	}
 	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(minOpenTime)) // if this fails, so does Read
+	// A deadline in the past interrupts the read when ctx is done.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	_, err = conn.Read(make([]byte, 1))
 	switch {

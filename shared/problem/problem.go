@@ -21,15 +21,15 @@ const (
 	TypeInvalid     = "urn:slimfaas:invalid"
 	TypeNotFound    = "urn:slimfaas:not-found"
 	TypeConflict    = "urn:slimfaas:conflict"
-	TypeStale       = "urn:slimfaas:stale"
+	TypeStale       = "urn:slimfaas:stale" // the request was superseded, for example by a newer attempt
 	TypeTooLarge    = "urn:slimfaas:too-large"
-	TypeFull        = "urn:slimfaas:full"
+	TypeFull        = "urn:slimfaas:full" // a quota or capacity limit is reached
 	TypeUnavailable = "urn:slimfaas:unavailable"
-	TypeUnknown     = "urn:slimfaas:outcome-unknown"
+	TypeUnknown     = "urn:slimfaas:outcome-unknown" // the request may or may not have been applied
 	TypeInternal    = "urn:slimfaas:internal"
 	TypeNoReplica   = "urn:slimfaas:no-replica"
-	TypePaused      = "urn:slimfaas:paused"
-	TypeForbidden   = "urn:slimfaas:unauthorized"
+	TypePaused      = "urn:slimfaas:paused"       // an operator has paused the target
+	TypeForbidden   = "urn:slimfaas:unauthorized" // the caller lacks credentials or permission
 )
 
 // Problem is one error response. Its JSON tags are not the wire format: Write builds the RFC 9457 object,

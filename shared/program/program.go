@@ -149,9 +149,10 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
 		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(&loaded)...)...)
+		// Tuning switches two CPU optimizations, the first of which is raw system calls for socket I/O.
 		socket.SetEnabled(loaded.Runtime.Tuning)
 		if loaded.Runtime.Tuning {
-			// Package rest lowers GOMAXPROCS while the program is idle ("at rest"). The deferred call stops
+			// The second lowers GOMAXPROCS while the program is idle ("at rest"). The deferred call stops
 			// that.
 			defer rest.Start()()
 		}

@@ -13,9 +13,9 @@ import (
 )
 
 type config struct {
-	Log   settings.Log
-	Admin string `env:"ADMIN_ADDRESS" envDefault:"127.0.0.1:1" doc:"Where it answers /ready."`
-	Needs string `env:"NEEDS,required,notEmpty" doc:"Something."`
+	Log      settings.Log
+	Admin    string `env:"ADMIN_ADDRESS" envDefault:"127.0.0.1:1" doc:"Where it answers /ready."`
+	Required string `env:"NEEDS,required,notEmpty" doc:"Something."`
 }
 
 type exitStatus7Error struct{ error }
@@ -32,7 +32,7 @@ func TestExitStatusAndOutputOfCommands(t *testing.T) {
 		Admin:   func(c *config) string { return c.Admin },
 		Surface: func() []string { return []string{"route GET /flour | everybody"} },
 		Run: func(ctx context.Context, c *config, _ *slog.Logger) error {
-			if c.Needs == "water" {
+			if c.Required == "water" {
 				return errors.New("the river is dry")
 			}
 			return ctx.Err()

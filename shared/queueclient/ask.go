@@ -20,6 +20,7 @@ func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest)
 		return n.operatorRequests.Ask(ctx, connect.NewRequest(r))
 	}
 	if r.GetMethod() == http.MethodGet {
+		// The 0 adds no extra time to the RPC timeout.
 		return callLeader(ctx, c, "asking the queue", 0, call)
 	}
 	return callLeaderAtMostOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)

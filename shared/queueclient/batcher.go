@@ -48,8 +48,9 @@ type batcher struct {
 	queue                  []*pendingOp // oldest first; abandoned entries are skipped
 	queuedOps, queuedBytes int          // totals of queue, without abandoned entries
 	inFlightOps            int          // operations in the batches being sent
-	senderCount            int
-	leaderSeenAt           time.Time // when a node last appeared to be leader; LeaderWait counts from then
+	// senderCount is the number of goroutines that are running sendLoop.
+	senderCount  int
+	leaderSeenAt time.Time // when a node last appeared to be leader; LeaderWait counts from then
 }
 
 // Do applies one operation through the leader, and returns the queue's result. CODE_UNAVAILABLE and
@@ -63,6 +64,7 @@ func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return c.batcher.submit(ctx, newPendingOp(op))
 }
 
+// submit queues an operation and waits until it has a result or ctx is done.
 func (b *batcher) submit(ctx context.Context, pending *pendingOp) (*wire.OpResult, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotApplied, err)
@@ -110,6 +112,8 @@ func splitAccept(accept *wire.Accept) []*wire.Op {
 	return ops
 }
 
+// enqueue appends an operation to the queue, and starts another sender unless the maximum is running. It
+// returns ErrFull or ErrClosed if it cannot take the operation.
 func (b *batcher) enqueue(pending *pendingOp) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -155,7 +159,7 @@ func (b *batcher) abandon(pending *pendingOp, cause error) (*wire.OpResult, erro
 // sendLoop sends batches until the queue is empty.
 func (b *batcher) sendLoop() {
 	failures := 0
-	for b.continueOrDeregisterSender() {
+	for b.keepSenderOrDeregister() {
 		url, err := b.client.leader.find(b.client.lifetimeCtx)
 		if err != nil {
 			b.failLeaderlessOps()
@@ -172,8 +176,8 @@ func (b *batcher) sendLoop() {
 			failures = 0
 			continue
 		}
-		// Follow the first NotLeader hint immediately. A second failure in a row means that an election is in
-		// progress.
+		// After the first failure, retry immediately, because a follower's NotLeader error usually names the
+		// leader. A second failure in a row means that an election is in progress.
 		if failures > 0 {
 			notify.Sleep(b.client.lifetimeCtx, backoff(failures-1))
 		}
@@ -181,9 +185,9 @@ func (b *batcher) sendLoop() {
 	}
 }
 
-// continueOrDeregisterSender reports whether the sender should continue. If not, it deregisters the sender
-// under the same lock, so that enqueue starts a new one for the next operation.
-func (b *batcher) continueOrDeregisterSender() bool {
+// keepSenderOrDeregister reports whether the calling sender should keep running. If not, it deregisters the
+// sender under the same lock, so that enqueue starts a new one for the next operation.
+func (b *batcher) keepSenderOrDeregister() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) == 0 || b.client.lifetimeCtx.Err() != nil {
@@ -240,11 +244,11 @@ func (b *batcher) takeBatch() []*pendingOp {
 
 // batchOutcome is the result of one attempt to send a batch.
 type batchOutcome struct {
-	results        []*wire.OpResult // one per operation; nil if the RPC failed
-	leadershipLost bool             // some result is CODE_UNAVAILABLE or CODE_UNKNOWN
-	maybeDelivered bool             // the batch may have reached a leader
-	isPermanent    bool             // a retry would fail in the same way
-	err            error
+	results            []*wire.OpResult // one per operation; nil if the RPC failed
+	leadershipLost     bool             // some result is CODE_UNAVAILABLE or CODE_UNKNOWN
+	maybeDelivered     bool             // the batch may have reached a leader
+	isPermanentFailure bool             // a retry would fail in the same way
+	err                error
 }
 
 // sendBatch makes one attempt to send a batch to the node at url.
@@ -280,7 +284,7 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 		return batchOutcome{err: err}
 	}
 	if isPermanentRejection(err) {
-		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotApplied, url, err), isPermanent: true}
+		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotApplied, url, err), isPermanentFailure: true}
 	}
 	c.leader.markFailed(url)
 	c.options.Log.Debug("batch submission failed",
@@ -313,11 +317,11 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome) bool
 		case pending.finished: // the caller has stopped waiting
 		case result != nil && code == wire.Code_CODE_OK:
 			b.finish(pending, result, nil)
-		case outcome.isPermanent && !pending.outcomeUnknown:
+		case outcome.isPermanentFailure && !pending.outcomeUnknown:
 			b.finish(pending, nil, outcome.err)
 		case result == nil && !outcome.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
 			// Nothing happened in this attempt.
-			if outcome.isPermanent {
+			if outcome.isPermanentFailure {
 				b.finish(pending, nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err))
 			} else {
 				retryOps = append(retryOps, pending)
@@ -354,7 +358,8 @@ func firstFailure(results []*wire.OpResult) *wire.OpResult {
 	return results[0]
 }
 
-// failLeaderlessOps fails the operations that have waited LeaderWait for a leader.
+// failLeaderlessOps fails the queued operations that have waited for a leader for at least
+// Options.LeaderWait.
 func (b *batcher) failLeaderlessOps() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

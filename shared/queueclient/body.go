@@ -42,15 +42,16 @@ type openFunc func(ctx context.Context, n *node, offset uint64) (*chunkStream, e
 // Body reads a stored file, or the stored request body of an async call that is being delivered, from the
 // queue's leader. Only Close may be called concurrently with other methods.
 type Body struct {
-	client                  *Client
-	ctx                     context.Context
-	cancel                  context.CancelFunc
+	client *Client
+	ctx    context.Context
+	cancel context.CancelFunc
+	// stopCancelOnClientClose unregisters the callback that cancels ctx when the Client is closed.
 	stopCancelOnClientClose func() bool
 	openAt                  openFunc
-	size                    uint64
+	sizeBytes               uint64
 
-	offset       uint64
-	nodeURL      string
+	offset       uint64       // bytes of the body before the next chunk
+	nodeURL      string       // the node that stream reads from
 	stream       *chunkStream // nil if no stream is open
 	cancelStream context.CancelFunc
 }
@@ -68,7 +69,7 @@ func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Bod
 	ctx, cancel := context.WithCancel(ctx)
 	return &Body{
 		client: c, ctx: ctx, cancel: cancel, stopCancelOnClientClose: context.AfterFunc(c.lifetimeCtx, cancel),
-		openAt: openAt, size: size,
+		openAt: openAt, sizeBytes: size,
 	}
 }
 
@@ -76,7 +77,7 @@ func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Bod
 // resumes at the current leader, retrying for up to 5 s. Any error that it returns is permanent. Body does
 // not keep chunks that it has returned.
 func (b *Body) Next() ([]byte, error) {
-	if b.offset == b.size {
+	if b.offset == b.sizeBytes {
 		return nil, io.EOF
 	}
 	var firstFailureAt time.Time // the timeout runs from the first failure, because detecting a hung node takes time
@@ -95,7 +96,7 @@ func (b *Body) Next() ([]byte, error) {
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
 		case isPermanentReadError(err) || time.Since(firstFailureAt) > bodyStallTimeout:
-			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.size, err)
+			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.sizeBytes, err)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
 			notify.Sleep(b.ctx, backoff(failures))
 		}
@@ -112,12 +113,12 @@ func (b *Body) receiveChunk() ([]byte, error) {
 	}
 	if b.stream.Receive() {
 		data := b.stream.Msg().GetData()
-		if len(data) > 0 && uint64(len(data)) <= b.size-b.offset {
+		if len(data) > 0 && uint64(len(data)) <= b.sizeBytes-b.offset {
 			return data, nil
 		}
 		b.closeStream()
 		return nil, connect.NewError(connect.CodeDataLoss,
-			fmt.Errorf("%s sent %d bytes where at most %d are left", b.nodeURL, len(data), b.size-b.offset))
+			fmt.Errorf("%s sent %d bytes where at most %d are left", b.nodeURL, len(data), b.sizeBytes-b.offset))
 	}
 	err := b.stream.Err()
 	if err == nil {

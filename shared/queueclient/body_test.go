@@ -47,6 +47,8 @@ func TestBodyResumesAtNextLeader(t *testing.T) {
 	content := bytes.Repeat([]byte("0123456789"), 100)
 	for i, n := range c.nodes {
 		n.onReadPayload = func(_ context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error {
+			// The fence is the fencing token that identifies a delivery attempt. 7 is the one passed to
+			// ReadBody below.
 			if string(r.GetId()) != "id" || r.GetFence() != 7 {
 				t.Errorf("asked for %q, fence %d", r.GetId(), r.GetFence())
 			}
@@ -84,6 +86,8 @@ func TestBodyDoesNotRetryPermanentErrors(t *testing.T) {
 			requests.Add(1)
 			return respond(send)
 		}
+		// 7 is an arbitrary fencing token (it identifies the delivery attempt), and 10 is the body's size in
+		// bytes.
 		if got, err := readAll(client.ReadBody(timeoutCtx(t, 5*time.Second), []byte("id"), 7, 10)); err == nil ||
 			len(got) != 0 || requests.Load() != 1 {
 			t.Errorf("%s: %d bytes, %v, asked %d times", name, len(got), err, requests.Load())
@@ -101,6 +105,7 @@ func TestCloseInterruptsNext(t *testing.T) {
 		<-ctx.Done()
 		return err
 	}
+	// The body has 10 bytes, of which only one arrives. The fencing token, 7, is arbitrary.
 	b := c.newClient(t).ReadBody(timeoutCtx(t, 10*time.Second), []byte("id"), 7, 10)
 	done := make(chan error, 1)
 	go func() {

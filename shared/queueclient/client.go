@@ -1,5 +1,5 @@
-// Package queueclient is the client that edges and scalers use to talk to the queue. It finds the Raft
-// leader, follows leader changes, and groups operations into batches.
+// Package queueclient is the client that edges (the proxies) and scalers use to talk to the queue. It finds
+// the Raft leader, follows leader changes, and groups operations into batches.
 //
 // An operation ends in one of three ways: with a result, with ErrNotApplied (it was not applied and never
 // will be), or with ErrOutcomeUnknown (it may have been applied).
@@ -86,11 +86,11 @@ type Options struct {
 // idle. Create it with New, and release it with Close.
 type Client struct {
 	options        Options
-	rpcHTTP        *http.Client // short RPCs; each of the four clients has its own connections
-	streamHTTP     *http.Client // delivery streams and reads of the function table
-	bodyHTTP       *http.Client // stored bodies, files and logs
-	dataHTTP       *http.Client // reads of the data API
-	lifetimeCtx    context.Context
+	rpcHTTP        *http.Client    // short RPCs; each of the four clients has its own connections
+	streamHTTP     *http.Client    // delivery streams and reads of the function table
+	bodyHTTP       *http.Client    // stored bodies, files and logs
+	dataHTTP       *http.Client    // reads of the data API
+	lifetimeCtx    context.Context // canceled by Close
 	cancelLifetime context.CancelFunc
 	goroutines     sync.WaitGroup
 	leader         leaderFinder
@@ -104,20 +104,21 @@ type Client struct {
 	failedStreamCount int  // consecutive delivery streams that ended before the leader accepted them
 }
 
-// node holds the RPC clients for one queue node.
+// node holds the RPC clients for one queue node. Some services have several clients, because their RPCs use
+// different HTTP connections (see the fields of Client).
 type node struct {
 	url              string
-	queue            wireconnect.QueueServiceClient
-	delivery         wireconnect.QueueServiceClient
-	payloads         wireconnect.QueueServiceClient
-	table            wireconnect.TableServiceClient
+	queue            wireconnect.QueueServiceClient // short RPCs
+	deliveryStreams  wireconnect.QueueServiceClient
+	payloads         wireconnect.QueueServiceClient // stored request bodies of async calls
+	table            wireconnect.TableServiceClient // the function table
 	jobs             wireconnect.JobServiceClient
 	workers          wireconnect.WorkerServiceClient
 	logs             wireconnect.LogServiceClient
 	operatorRequests wireconnect.AskServiceClient
 	stats            wireconnect.StatsServiceClient
-	data             wireconnect.DataServiceClient
-	files            wireconnect.DataServiceClient
+	data             wireconnect.DataServiceClient // reads of the /data API
+	files            wireconnect.DataServiceClient // contents of stored files
 }
 
 // New returns a Client. It connects on first use.
@@ -214,12 +215,13 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		connect.WithCodec(wire.Codec{}),
 		connect.WithInterceptors(bearerAuth(token)),
 		connect.WithReadMaxBytes(maxResponseBytes),
-		connect.WithAcceptCompression("gzip", nil, nil), // compression costs more CPU time than it saves in transfer
+		// The nil constructors disable gzip, which costs more CPU time than it saves in transfer.
+		connect.WithAcceptCompression("gzip", nil, nil),
 	}
 	return &node{
 		url:              url,
 		queue:            wireconnect.NewQueueServiceClient(rpcHTTP, url, options...),
-		delivery:         wireconnect.NewQueueServiceClient(streamHTTP, url, options...),
+		deliveryStreams:  wireconnect.NewQueueServiceClient(streamHTTP, url, options...),
 		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
@@ -254,7 +256,8 @@ func (b bearerAuth) WrapStreamingHandler(next connect.StreamingHandlerFunc) conn
 	return next
 }
 
-// asNotLeader returns the NotLeader detail of err, if it has one.
+// asNotLeader returns the NotLeader detail of err, if it has one. A follower attaches that detail when it
+// rejects an RPC; its LeaderApi field is the leader's address, or empty if unknown.
 func asNotLeader(err error) (*wire.NotLeader, bool) {
 	var connectErr *connect.Error
 	if !errors.As(err, &connectErr) {

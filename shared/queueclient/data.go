@@ -17,6 +17,7 @@ import (
 func (c *Client) ForwardDataRequest(
 	ctx context.Context, r *wire.DataRequest,
 ) (*wire.DataResponse, error) {
+	// Trial marks a request that only checks whether an upload would be accepted.
 	isDryRun := r.GetTrial()
 	if r.GetMethod() != http.MethodGet && !isDryRun {
 		return c.writeData(ctx, r)

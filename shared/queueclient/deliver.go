@@ -22,10 +22,11 @@ const maxDeliverBackoff = time.Second
 // wire.DeliverDown is one from the queue to the edge. One goroutine may call Send while another calls
 // Receive.
 type Stream struct {
-	client                  *Client
-	url                     string
-	conn                    *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
-	cancel                  context.CancelFunc
+	client *Client
+	url    string
+	conn   *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	cancel context.CancelFunc
+	// stopCancelOnClientClose unregisters the callback that cancels the stream when the Client is closed.
 	stopCancelOnClientClose func() bool
 	closeOnce               sync.Once
 }
@@ -53,7 +54,7 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 			continue
 		}
 		streamCtx, cancel := context.WithCancel(ctx)
-		conn := c.node(url).delivery.Deliver(streamCtx)
+		conn := c.node(url).deliveryStreams.Deliver(streamCtx)
 		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
 		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
 		return &Stream{
@@ -78,7 +79,7 @@ func (s *Stream) Receive() (*wire.DeliverDown, error) {
 		switch {
 		case isNotLeader:
 			s.client.leader.followRedirect(s.url, notLeader.GetLeaderApi())
-		case errors.Is(err, io.EOF): // the node is stepping down or shutting down gracefully
+		case errors.Is(err, io.EOF): // the node is stepping down or shutting down, and names no successor
 			s.client.leader.followRedirect(s.url, "")
 		case connect.CodeOf(err) != connect.CodeCanceled: // a cancellation comes from this side
 			s.client.leader.markFailed(s.url)

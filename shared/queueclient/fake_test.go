@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
+// token is the bearer token that the fake nodes require.
 const token = "the-token"
 
 // fakeCluster is a fake queue cluster. Its nodes share one log of committed operations, and at most one of
@@ -33,10 +34,10 @@ type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
 
-	mu        sync.Mutex // guards the fields below
-	leader    *fakeNode  // nil if there is no leader
-	log       map[string]int
-	raftIndex uint64
+	mu              sync.Mutex // guards the fields below
+	leader          *fakeNode  // nil if there is no leader
+	commitCountByID map[string]int
+	raftIndex       uint64
 }
 
 // fakeNode is one node behind a fault-injecting proxy. Like a real node, it serves HTTP/2.
@@ -55,20 +56,23 @@ type fakeNode struct {
 	onAsk func() (*wire.AskResponse, error)
 	// onReadPayload handles ReadPayload on the leader.
 	onReadPayload func(ctx context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error
-	// pages is the response to Pull; nil means that the node is not synced.
-	pages []*wire.PullResponse
+	// tablePages is the function table that Pull sends. If it is nil, Pull fails as on a node that has no
+	// copy yet.
+	tablePages []*wire.PullResponse
 
-	mu                    sync.Mutex // guards the fields below
-	reportedLeader        string     // the leader address that it names as a follower, if useReportedLeader is set
-	useReportedLeader     bool
-	batches               [][]*wire.Op
+	mu                sync.Mutex // guards the fields below
+	reportedLeader    string     // the leader address that it names as a follower, if useReportedLeader is set
+	useReportedLeader bool
+	batches           [][]*wire.Op
+	// discardBatches keeps Submit from recording its operations in batches.
 	discardBatches        bool
 	inFlight, maxInFlight int // concurrent Submit calls, now and at the peak
 	notLeaderCount        int // NotLeader errors returned
 }
 
+// newCluster starts a cluster of size nodes, the first of which is the leader.
 func newCluster(t testing.TB, size int, configure ...func(*fakeCluster)) *fakeCluster {
-	c := &fakeCluster{log: map[string]int{}}
+	c := &fakeCluster{commitCountByID: map[string]int{}}
 	for _, f := range configure {
 		f(c)
 	}
@@ -143,7 +147,7 @@ func (c *fakeCluster) newClient(t testing.TB, configure ...func(*Options)) *Clie
 func (c *fakeCluster) isCommitted(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.log[id] > 0
+	return c.commitCountByID[id] > 0
 }
 
 func (n *fakeNode) notLeaderError() error {
@@ -193,14 +197,15 @@ func (n *fakeNode) commit(r *wire.SubmitRequest) *wire.SubmitResponse {
 	for _, op := range r.Ops {
 		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.cluster.raftIndex}
 		if id := opID(op); id != "" {
-			result.Repeated = n.cluster.log[id] > 0
-			n.cluster.log[id]++
+			result.Repeated = n.cluster.commitCountByID[id] > 0
+			n.cluster.commitCountByID[id]++
 		}
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
+// respondWithCode returns a response in which every operation of r has the given result code.
 func respondWithCode(r *wire.SubmitRequest, code wire.Code) *wire.SubmitResponse {
 	resp := &wire.SubmitResponse{}
 	for range r.Ops {
@@ -303,10 +308,10 @@ func (n *fakeNode) Deliver(ctx context.Context, s *connect.BidiStream[wire.Deliv
 func (n *fakeNode) Pull(
 	_ context.Context, _ *connect.Request[wire.PullRequest], s *connect.ServerStream[wire.PullResponse],
 ) error {
-	if n.pages == nil {
+	if n.tablePages == nil {
 		return connect.NewError(connect.CodeUnavailable, errors.New("not synced"))
 	}
-	for _, p := range n.pages {
+	for _, p := range n.tablePages {
 		if err := s.Send(p); err != nil {
 			return err
 		}

@@ -19,6 +19,7 @@ func (c *Client) ReadFileRange(ctx context.Context, file *wire.StoredFile, offse
 	return &rangeReader{body: body, remainingBytes: length}
 }
 
+// rangeReader adapts a Body to io.ReadCloser, and stops at the end of the requested range.
 type rangeReader struct {
 	body           *Body
 	unreadChunk    []byte

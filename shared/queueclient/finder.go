@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// probeTimeout bounds one round of asking the nodes for their leader.
-	probeTimeout = 500 * time.Millisecond
+	// searchTimeout bounds one round of asking the nodes for their leader.
+	searchTimeout = 500 * time.Millisecond
 	// distrustPeriod is how long after a node has failed we ignore other nodes that still name it as leader.
 	distrustPeriod = time.Second
 )
@@ -24,8 +24,9 @@ const (
 type leaderFinder struct {
 	client *Client
 
-	mu              sync.Mutex // guards the fields below; never held during an RPC
-	leaderURL       string     // the last known leader; empty if unknown
+	mu        sync.Mutex // guards the fields below; never held during an RPC
+	leaderURL string     // the last known leader; empty if unknown
+	// distrustedUntil maps the URL of a recently failed node to the end of its distrustPeriod.
 	distrustedUntil map[string]time.Time
 	search          *leaderSearch // nil unless a search is in progress
 }
@@ -67,12 +68,13 @@ func (f *leaderFinder) find(ctx context.Context) (string, error) {
 // runSearch asks all nodes for their leader. The first credible response wins, and the other requests are
 // canceled.
 func (f *leaderFinder) runSearch(s *leaderSearch) {
-	ctx, cancel := context.WithTimeout(f.client.lifetimeCtx, probeTimeout)
+	ctx, cancel := context.WithTimeout(f.client.lifetimeCtx, searchTimeout)
 	var probes sync.WaitGroup
 	leaders := make(chan string)
 	for _, url := range f.client.options.Endpoints {
 		probes.Go(func() {
 			resp, err := f.client.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
+			// LeaderApi is the address of the leader, as far as this node knows.
 			if err != nil || resp.Msg.GetLeaderApi() == "" {
 				return
 			}
@@ -111,12 +113,12 @@ func (f *leaderFinder) isCredibleLeader(url string, selfReported bool) bool {
 	return selfReported || time.Now().After(f.distrustedUntil[url])
 }
 
-// followRedirect handles a NotLeader response from the node at fromURL. leaderAPI is the address of the
-// leader that the response named, if any.
-func (f *leaderFinder) followRedirect(fromURL, leaderAPI string) {
+// followRedirect handles a NotLeader response from the node at fromURL. leaderAddress is the address of the
+// leader that the response named, or empty if it named none.
+func (f *leaderFinder) followRedirect(fromURL, leaderAddress string) {
 	url := ""
-	if leaderAPI != "" {
-		url = nodeURL(leaderAPI, f.client.options.TLS)
+	if leaderAddress != "" {
+		url = nodeURL(leaderAddress, f.client.options.TLS)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

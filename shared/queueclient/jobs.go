@@ -58,8 +58,9 @@ func (c *Client) ListJobSchedules(
 	})
 }
 
-// ListJobWork returns what the leading scaler needs in order to execute jobs: the runs that have started, the
-// queued runs that it may start, the runs that r names, and the next page of cron schedules.
+// ListJobWork returns what the leading scaler (the one elected to act) needs in order to execute jobs: the
+// runs that have started, the queued runs that it may start, the runs that r names, and the next page of cron
+// schedules.
 func (c *Client) ListJobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	return callLeader(ctx, c, "reading the work of jobs", 0, func(
 		ctx context.Context, n *node,

@@ -90,7 +90,7 @@ func TestOperationsAreRetriedAfterLeaderPauses(t *testing.T) {
 	c.setLeader(c.nodes[1])
 	startedAt := time.Now()
 	var callers sync.WaitGroup
-	for i := range 20 { // most wait behind the two batches that are stuck, longer than LeaderWait
+	for i := range 20 { // most wait behind the two batches that are stuck at the paused node
 		callers.Go(func() {
 			if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp(fmt.Sprint("id", i))); err != nil || r.GetRepeated() {
 				t.Errorf("%v, %v", r, err)

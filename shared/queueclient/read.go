@@ -27,7 +27,7 @@ func (c *Client) GetCall(ctx context.Context, r *wire.GetCallRequest) (*wire.Get
 	})
 }
 
-// GetResult reads the stored response of the function to a call.
+// GetResult reads the response that a function gave to an async call, as stored by the queue.
 func (c *Client) GetResult(ctx context.Context, r *wire.GetResultRequest) (*wire.GetResultResponse, error) {
 	return callLeader(ctx, c, "reading a result", 0, func(
 		ctx context.Context, n *node,
@@ -75,7 +75,8 @@ func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire
 	})
 }
 
-// bulkOperationTimeout bounds an operation on all dead letters or waiting calls of a function.
+// bulkOperationTimeout is the extra time allowed for an operation on all waiting calls or all dead letters
+// (permanently failed calls) of a function.
 const bulkOperationTimeout = 60 * time.Second
 
 // callLeaderAtMostOnce is like callLeader for an RPC that is not idempotent. It returns ErrOutcomeUnknown instead
@@ -227,9 +228,9 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	return firstResponse, nil
 }
 
-// PullTable reads a queue node's copy of the function table: the records newer than since, or all of them if
-// since is nil. Each call starts at a different node, and tries the others until one sends a page. Its
-// signature fits table.Follower.Pull.
+// PullTable reads a queue node's copy of the function table, which has one record per function. It yields
+// pages of the records newer than since, or of all records if since is nil. Each call starts at a different
+// node, and tries the others until one sends a page. Its signature fits table.Follower.Pull.
 func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		c.mu.Lock()
@@ -298,12 +299,12 @@ func NewPuller(token string, tlsConfig *tls.Config) *Puller {
 	return &Puller{token: token, tls: tlsConfig, http: newHTTPClient(tlsConfig)}
 }
 
-// Pull is like Client.PullTable for the TableService at api (host:port).
-func (p *Puller) Pull(ctx context.Context, api string, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+// Pull is like Client.PullTable for the TableService at address (host:port).
+func (p *Puller) Pull(ctx context.Context, address string, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
-		n := newNode(nodeURL(api, p.tls), p.token, p.http, p.http, p.http, p.http)
+		n := newNode(nodeURL(address, p.tls), p.token, p.http, p.http, p.http, p.http)
 		if _, wantsMore, err := n.pullPages(ctx, since, RPCTimeout, yield); err != nil && wantsMore {
-			yield(nil, fmt.Errorf("pulling the function table from %s: %w", api, err))
+			yield(nil, fmt.Errorf("pulling the function table from %s: %w", address, err))
 		}
 	}
 }

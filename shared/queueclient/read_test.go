@@ -175,7 +175,7 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 		{Digest: &wire.TableDigest{Count: 2}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "f"}}},
 	}
 	c.nodes[0].proxy.Pause()
-	c.nodes[2].pages = want // node 1 is not synced
+	c.nodes[2].tablePages = want // node 1 has no copy of the function table
 	client := c.newClient(t)
 	pull := func() (pageCount int, lastErr error) {
 		for _, err := range client.PullTable(timeoutCtx(t, 10*time.Second), nil) {
@@ -191,7 +191,7 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 			t.Errorf("%d pages, %v", n, err)
 		}
 	}
-	c.nodes[2].pages = nil
+	c.nodes[2].tablePages = nil
 	if n, err := pull(); n != 0 || connect.CodeOf(err) != connect.CodeUnavailable && err == nil {
 		t.Errorf("%d pages, %v", n, err)
 	}
@@ -200,7 +200,7 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 	}
 	p := NewPuller(token, nil)
 	defer p.Close()
-	c.nodes[1].pages = want
+	c.nodes[1].tablePages = want
 	pages := 0
 	for _, err := range p.Pull(t.Context(), c.nodes[1].proxy.Addr(), &wire.Version{Epoch: 1}) {
 		if err != nil {

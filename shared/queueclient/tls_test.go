@@ -31,7 +31,7 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 	enableTLS := func(c *fakeCluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
 	c := newCluster(t, 3, enableTLS)
 	client := c.newClient(t, func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue")) })
-	for i, n := range c.nodes { // TLS must be used although hints have no scheme and the endpoints say http
+	for i, n := range c.nodes { // TLS must be used although leader addresses have no scheme and the endpoints say http
 		c.setLeader(n)
 		id := fmt.Sprint("id", i)
 		if _, err := client.Do(timeoutCtx(t, 20*time.Second), acceptOp(id)); err != nil || !c.isCommitted(id) {

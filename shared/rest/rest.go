@@ -1,5 +1,5 @@
-// Package rest lets an idle program rest (it has nothing to do with REST APIs): it lowers GOMAXPROCS to 1
-// while the program is idle, and raises it for busy event loops.
+// Package rest adjusts GOMAXPROCS to the load: it lowers GOMAXPROCS to 1 while the program is idle ("at
+// rest"), and raises it for busy event loops. It has nothing to do with REST APIs.
 //
 // With GOMAXPROCS above 1, the Go runtime wakes a second thread whenever a goroutine becomes runnable. For
 // the heartbeats of an idle program, that wakeup costs more than the work itself.
@@ -55,38 +55,39 @@ func Start() (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	processGovernor.setEnabled(true)
+	processGovernor.reset(true)
 	var monitorGoroutine sync.WaitGroup
 	monitorGoroutine.Go(func() { processGovernor.monitor(ctx, processCPUTime) })
 	return func() {
 		cancel()
 		monitorGoroutine.Wait()
-		processGovernor.setEnabled(false)
+		processGovernor.reset(false)
 	}
 }
 
 // A governor tracks whether the program is idle, and changes GOMAXPROCS accordingly.
 type governor struct {
-	lowerProcs   func()             // sets GOMAXPROCS to 1
-	restoreProcs func(minProcs int) // undoes lowerProcs
-	idle         atomic.Bool        // no activity since the last check
+	lowerProcs         func()             // sets GOMAXPROCS to 1
+	restoreProcs       func(minProcs int) // undoes lowerProcs
+	inactiveSinceCheck atomic.Bool        // set by each check, cleared by activity
 
 	mu             sync.Mutex // guards the fields below, and serializes lowerProcs and restoreProcs
 	idleCheckCount int        // consecutive checks without activity, up to idleChecksBeforeLowering
 	minProcs       int        // minimum GOMAXPROCS while active
-	enabled        bool       // GOMAXPROCS may be changed
+	isStarted      bool       // true between Start and its stop; otherwise ensureProcs does nothing
 }
 
-func (g *governor) setEnabled(enabled bool) {
+// reset records whether the governor is started, and forgets the minimum that ensureProcs has set.
+func (g *governor) reset(isStarted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.enabled, g.minProcs = enabled, 0
+	g.isStarted, g.minProcs = isStarted, 0
 }
 
 func (g *governor) ensureProcs(procs int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.enabled || procs <= g.minProcs {
+	if !g.isStarted || procs <= g.minProcs {
 		return
 	}
 	g.minProcs = procs
@@ -96,7 +97,7 @@ func (g *governor) ensureProcs(procs int) {
 }
 
 func (g *governor) markActive() {
-	if g.idle.Load() {
+	if g.inactiveSinceCheck.Load() {
 		g.leaveIdle()
 	}
 }
@@ -109,7 +110,7 @@ func (g *governor) leaveIdle() {
 		g.restoreProcs(g.minProcs)
 	}
 	g.idleCheckCount = 0
-	g.idle.Store(false)
+	g.inactiveSinceCheck.Store(false)
 }
 
 // monitor checks for activity until ctx is done. cpuTime returns the program's total CPU time so far.
@@ -137,7 +138,7 @@ func (g *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
 func (g *governor) checkIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.idle.Swap(true) || g.idleCheckCount == idleChecksBeforeLowering {
+	if !g.inactiveSinceCheck.Swap(true) || g.idleCheckCount == idleChecksBeforeLowering {
 		return
 	}
 	g.idleCheckCount++

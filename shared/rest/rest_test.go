@@ -13,22 +13,22 @@ import (
 // time, and changes of GOMAXPROCS are only recorded.
 type fakeProgram struct {
 	governor
-	t       *testing.T
-	cpuTime atomic.Int64
-	reduced atomic.Bool
-	stop    context.CancelFunc
+	t            *testing.T
+	cpuTime      atomic.Int64 // nanoseconds
+	procsLowered atomic.Bool
+	stop         context.CancelFunc
 }
 
 func startFakeProgram(t *testing.T) *fakeProgram {
 	p := &fakeProgram{t: t}
-	setReduced := func(reduced bool) func() {
+	setLowered := func(reduced bool) func() {
 		return func() {
-			if p.reduced.Swap(reduced) == reduced {
+			if p.procsLowered.Swap(reduced) == reduced {
 				t.Errorf("redundant change of GOMAXPROCS: reduced was already %v", reduced)
 			}
 		}
 	}
-	p.lowerProcs, p.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
+	p.lowerProcs, p.restoreProcs = setLowered(true), func(int) { setLowered(false)() }
 	ctx, stop := context.WithCancel(t.Context())
 	p.stop = stop
 	go p.monitor(ctx, func() time.Duration { return time.Duration(p.cpuTime.Load()) })
@@ -36,13 +36,14 @@ func startFakeProgram(t *testing.T) *fakeProgram {
 	return p
 }
 
-// expectLoweredAfterChecks waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
-func (p *fakeProgram) expectLoweredAfterChecks(checks time.Duration, description string, wantReduced bool) {
+// expectLoweredAfterChecks waits for the given number of idle checks, and then verifies that GOMAXPROCS is
+// lowered if wantLowered is true, and not lowered otherwise.
+func (p *fakeProgram) expectLoweredAfterChecks(checks time.Duration, description string, wantLowered bool) {
 	p.t.Helper()
 	<-time.After(checks * checkInterval)
 	synctest.Wait()
-	if got := p.reduced.Load(); got != wantReduced {
-		p.t.Errorf("%s: reduced %v, want %v", description, got, wantReduced)
+	if got := p.procsLowered.Load(); got != wantLowered {
+		p.t.Errorf("%s: reduced %v, want %v", description, got, wantLowered)
 	}
 }
 
@@ -109,20 +110,20 @@ func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 	defer runtime.SetDefaultGOMAXPROCS()
 	defaultProcs := runtime.GOMAXPROCS(0)
 	for _, c := range []struct {
-		setting    string
-		need, want int
+		envGOMAXPROCS             string
+		requestedProcs, wantProcs int
 	}{{"7", defaultProcs + 1, defaultProcs}, {"", 1, defaultProcs}, {"", defaultProcs + 1, defaultProcs + 1}} {
-		t.Setenv("GOMAXPROCS", c.setting)
+		t.Setenv("GOMAXPROCS", c.envGOMAXPROCS)
 		stop := Start()
-		EnsureProcs(c.need)
+		EnsureProcs(c.requestedProcs)
 		procsAtStart := runtime.GOMAXPROCS(0)
 		for range idleChecksBeforeLowering + 1 {
-			if c.setting == "" {
+			if c.envGOMAXPROCS == "" {
 				processGovernor.checkIdle()
 			}
 		}
 		MarkActive()
-		if procsAfterIdle := runtime.GOMAXPROCS(0); procsAtStart != c.want || procsAfterIdle != c.want {
+		if procsAfterIdle := runtime.GOMAXPROCS(0); procsAtStart != c.wantProcs || procsAfterIdle != c.wantProcs {
 			t.Errorf("%+v: GOMAXPROCS is %d, and %d after an idle period", c, procsAtStart, procsAfterIdle)
 		}
 		stop()

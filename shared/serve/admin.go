@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Admin describes the endpoints of a program's admin listener. A nil check always succeeds.
+// Admin describes the endpoints of a program's admin listener. If Health or Ready is nil, that endpoint
+// always succeeds.
 type Admin struct {
 	Health  func() error // liveness; an error asks for a restart
 	Ready   func() error // readiness; an error means that the program should get no traffic

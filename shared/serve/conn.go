@@ -32,11 +32,12 @@ type conn struct {
 	closed           atomic.Bool
 	readFailed       atomic.Bool // a read failed for a reason other than a deadline
 	ignoreDisconnect atomic.Bool // for the current request; see IgnoreDisconnect
-	disconnectWatch  atomic.Pointer[Watch]
-	wakeMonitor      notify.Signal // wakes the server's monitor goroutine; set before the first request
+	// disconnectWatch is the Watch that waits for the current request's client to disconnect, or nil.
+	disconnectWatch atomic.Pointer[Watch]
+	wakeMonitor     notify.Signal // wakes the server's monitor goroutine; set before the first request
 	// peerMayStillSend is set if the last request had a body, more of which may still be arriving.
 	peerMayStillSend atomic.Bool
-	lingerer         *lingerer // shared by all connections of the listener
+	lingerer         *lingerer // performs lingering closes (see Close); shared by all connections of the listener
 	// discardingBody is set while the server discards the rest of a request body. discardFailed is set if a
 	// read failed meanwhile; all later reads then return EOF. See DiscardBody.
 	discardingBody, discardFailed atomic.Bool
@@ -50,15 +51,16 @@ type conn struct {
 	handlerCache      atomic.Value                       // see ConnCache
 	crlfSkipper       crlfSkipper                        // skips line ends between two fast path requests
 
-	detachedConn  atomic.Pointer[DetachedConn] // set once an EventLoop owns the socket, which later returns as a new conn
-	detachable    bool                         // an EventLoop could have served the last request; see MarkDetachable
+	detachedConn atomic.Pointer[DetachedConn] // set once an EventLoop owns the socket, which later returns as a new conn
+	detachable   bool                         // an EventLoop could have served the last request; see MarkDetachable
+	// detachBackoff delays moving to the EventLoop again after earlier moves did not pay off.
 	detachBackoff detachBackoff
 
 	// The remaining fields belong to connTracker and are guarded by its mutex.
 	state      http.ConnState
 	acceptedAt time.Time
 	idleSince  time.Time
-	network    netip.Prefix // the key for the per-address limit; zero if the limit does not apply
+	clientNet  netip.Prefix // the key for the per-address limit; zero if the limit does not apply
 	prev, next *conn        // links in the idle or the active list; nil if in neither
 	evicted    bool         // being closed to stay within a connection limit
 }
@@ -125,8 +127,9 @@ func (c *conn) Close() error {
 	return c.TCPConn.Close()
 }
 
-// setState updates the per-request flags after a change of the connection's state.
-func (c *conn) setState(state http.ConnState) {
+// resetRequestFlags clears the flags of the previous request when the connection enters state, and records
+// how many bytes it had read if it becomes idle.
+func (c *conn) resetRequestFlags(state http.ConnState) {
 	if c.ignoreDisconnect.Load() {
 		c.ignoreDisconnect.Store(false)
 	}

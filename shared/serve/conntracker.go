@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// firstRequestGracePeriod is how long a new connection may take to send its first request before it counts as
-// unused.
+// firstRequestGracePeriod is how long a new connection may take to send its first request. After that, a
+// shutdown no longer waits for it, and it may be closed to free a file descriptor.
 const firstRequestGracePeriod = 500 * time.Millisecond
 
 // connTracker tracks the open connections of a server by state, and enforces the connection limits. A
@@ -22,15 +22,17 @@ type connTracker struct {
 	isExempt        func(netip.Addr) bool // exempts addresses from perAddressLimit; may be nil
 	wakeMonitor     notify.Signal         // wakes the monitor goroutine when a disconnect Watch starts
 
-	mu            sync.Mutex // guards the fields below, and the tracking fields of each conn
-	openConns     map[*conn]struct{}
-	activeCount   int
+	mu        sync.Mutex // guards the fields below, and the tracking fields of each conn
+	openConns map[*conn]struct{}
+	// activeCount is the number of connections with a request in progress.
+	activeCount int
+	// evictionCount is the number of connections closed so far to stay within a limit.
 	evictionCount uint64
 	// idleList is the sentinel of a circular list of idle connections. idleList.next has been idle for
 	// longest.
 	idleList conn
-	// openByNetwork counts the open connections of each address to which perAddressLimit applies.
-	openByNetwork map[netip.Prefix]int
+	// openByClientNet counts the open connections of each address to which perAddressLimit applies.
+	openByClientNet map[netip.Prefix]int
 	// activeList is the sentinel of a circular list of connections with a request in progress.
 	activeList conn
 }
@@ -38,7 +40,7 @@ type connTracker struct {
 func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) *connTracker {
 	ct := &connTracker{
 		maxConns: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.NewSignal(),
-		openConns: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
+		openConns: map[*conn]struct{}{}, openByClientNet: map[netip.Prefix]int{},
 	}
 	ct.idleList.prev, ct.idleList.next = &ct.idleList, &ct.idleList
 	ct.activeList.prev, ct.activeList.next = &ct.activeList, &ct.activeList
@@ -52,7 +54,7 @@ func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 	if tracked == nil {
 		return // cannot happen: drainingListener accepts every connection
 	}
-	tracked.setState(state)
+	tracked.resetRequestFlags(state)
 	if victim := ct.applyState(tracked, state); victim != nil {
 		_ = victim.Close() // the goroutine that reads the connection will report StateClosed
 	}
@@ -76,13 +78,13 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 			return nil // already tracked: the fast path has passed this connection to net/http
 		}
 		ct.openConns[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
-		overAddressLimit := ct.countByAddress(c)
+		overAddressLimit := ct.addAndCheckAddressLimit(c)
 		if !overAddressLimit && (ct.maxConns == 0 || len(ct.openConns) <= ct.maxConns) {
 			return nil
 		}
 		victim = c
 		for oldest := ct.idleList.next; oldest != &ct.idleList; oldest = oldest.next {
-			if !overAddressLimit || oldest.network == c.network {
+			if !overAddressLimit || oldest.clientNet == c.clientNet {
 				victim = oldest
 				victim.unlink()
 				break
@@ -112,8 +114,8 @@ func (ct *connTracker) replace(old, replacement *conn) (kept bool) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
 	replacement.state, replacement.acceptedAt, replacement.idleSince = old.state, old.acceptedAt, old.idleSince
-	replacement.network, replacement.evicted, replacement.wakeMonitor = old.network, old.evicted, old.wakeMonitor
-	replacement.setState(replacement.state)
+	replacement.clientNet, replacement.evicted, replacement.wakeMonitor = old.clientNet, old.evicted, old.wakeMonitor
+	replacement.resetRequestFlags(replacement.state)
 	if _, open := ct.openConns[old]; open {
 		delete(ct.openConns, old)
 		ct.openConns[replacement] = struct{}{}
@@ -125,9 +127,9 @@ func (ct *connTracker) replace(old, replacement *conn) (kept bool) {
 	return !old.evicted && !old.closed.Load()
 }
 
-// countByAddress counts a new connection towards its client address, and reports whether that address now
+// addAndCheckAddressLimit counts a new connection towards its client address, and reports whether that address now
 // exceeds its limit. ct.mu must be held.
-func (ct *connTracker) countByAddress(c *conn) (overLimit bool) {
+func (ct *connTracker) addAndCheckAddressLimit(c *conn) (overLimit bool) {
 	if ct.perAddressLimit == 0 {
 		return false
 	}
@@ -143,9 +145,9 @@ func (ct *connTracker) countByAddress(c *conn) (overLimit bool) {
 	if address.Is6() {
 		bits = 64 // one IPv6 client usually controls a whole /64
 	}
-	c.network, _ = address.Prefix(bits) // cannot fail for a valid address
-	ct.openByNetwork[c.network]++
-	return ct.openByNetwork[c.network] > ct.perAddressLimit
+	c.clientNet, _ = address.Prefix(bits) // cannot fail for a valid address
+	ct.openByClientNet[c.clientNet]++
+	return ct.openByClientNet[c.clientNet] > ct.perAddressLimit
 }
 
 // remove stops tracking a connection that is closed or about to be. ct.mu must be held.
@@ -154,12 +156,12 @@ func (ct *connTracker) remove(c *conn) {
 		return
 	}
 	delete(ct.openConns, c)
-	if !c.network.IsValid() {
+	if !c.clientNet.IsValid() {
 		return
 	}
-	ct.openByNetwork[c.network]--
-	if ct.openByNetwork[c.network] == 0 {
-		delete(ct.openByNetwork, c.network)
+	ct.openByClientNet[c.clientNet]--
+	if ct.openByClientNet[c.clientNet] == 0 {
+		delete(ct.openByClientNet, c.clientNet)
 	}
 }
 
@@ -183,9 +185,10 @@ func (ct *connTracker) hasNoRequests() bool {
 	return ct.activeCount == 0
 }
 
-// closeUnused closes the connections that have neither a request in progress nor unread input. It returns how
-// many it left open because of unread input, which may be a request or merely an HTTP/2 acknowledgement.
-func (ct *connTracker) closeUnused() (leftOpenCount int) {
+// closeWithoutRequestOrInput closes the connections, new or idle, that have neither a request in progress nor
+// unread input. It returns how many it left open because of unread input, which may be a request or merely an
+// HTTP/2 acknowledgement.
+func (ct *connTracker) closeWithoutRequestOrInput() (leftOpenCount int) {
 	for _, c := range ct.filter(func(c *conn) bool { return c.state != http.StateActive }) {
 		if c.hasUnreadInput() {
 			leftOpenCount++
@@ -196,9 +199,9 @@ func (ct *connTracker) closeUnused() (leftOpenCount int) {
 	return leftOpenCount
 }
 
-// closeIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
+// closeAndCountIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
 // returns the number of idle HTTP/1 connections that it found, closed or not.
-func (ct *connTracker) closeIdleHTTP1() (idleCount int) {
+func (ct *connTracker) closeAndCountIdleHTTP1() (idleCount int) {
 	idle := ct.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.isHTTP2.Load() })
 	for _, c := range idle {
 		if c.isIdleWithoutInput() {

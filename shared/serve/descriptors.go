@@ -22,7 +22,7 @@ const (
 	// minIdleToReclaim is how long a connection must have been idle before it may be closed. A connection in
 	// steady use could be closed just as its next request arrives, which would lose that request.
 	minIdleToReclaim = time.Second
-	// exhaustionLogInterval is the minimum time between two warnings.
+	// exhaustionLogInterval is the minimum time between two warnings that file descriptors have run out.
 	exhaustionLogInterval = time.Minute
 )
 
@@ -69,6 +69,8 @@ func reclaimDescriptors(cause error) {
 				"raise the limit of open files (ulimit -n)", "err", cause)
 		}
 		for _, c := range s.conns.reclaimableConns(now) {
+			// Close only connections with no sign of a request: idle with nothing received since, idle HTTP/2
+			// (which may have received control frames), or never used.
 			if c.isIdleWithoutInput() || (c.isHTTP2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) &&
 				!c.hasUnreadInput() {
 				_ = c.Close() // the goroutine that reads the connection will report StateClosed

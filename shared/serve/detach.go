@@ -75,8 +75,9 @@ type DetachedConn struct {
 	Context    context.Context
 	RemoteAddr string
 
-	conn         *conn
-	fastPath     *fastPath
+	conn     *conn
+	fastPath *fastPath
+	// requestCount is the number of requests that the event loop has served on this connection.
 	requestCount int
 
 	mu         sync.Mutex // guards fdReleased, so that FD is not used after it was closed and possibly reused
@@ -144,20 +145,21 @@ func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 	})
 }
 
-// Finish gives the connection back together with the unwritten rest of a response. The client must read the
-// rest within timeout; zero or less means no limit.
-func (d *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
+// Finish gives the connection back together with the unwritten rest of the response to a request with the
+// given method. The client must read that rest within timeout; zero or less means no limit.
+func (d *DetachedConn) Finish(method string, unwritten []byte, timeout time.Duration) {
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	go d.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
 			return false
 		}
-		_, err := c.Write(rest)
+		_, err := c.Write(unwritten)
 		return err == nil && c.SetWriteDeadline(time.Time{}) == nil
 	})
 }
 
-// reattach returns the socket to Go's poller and serves the connection on the calling goroutine.
+// reattach returns the socket to Go's poller and serves the connection on the calling goroutine. readAhead is
+// what has been read of the next request. finishRequest, if not nil, first completes the request in progress.
 func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
 	defer d.fastPath.connGoroutines.Done()
 	d.mu.Lock()

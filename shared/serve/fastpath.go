@@ -18,10 +18,10 @@ import (
 // or whose header does not arrive in one read, is served by net/http.
 const FastPathBufferSize = 4 << 10
 
-// fastPath serves simple requests (see http1.ReadRequest) with the server's handler, bypassing net/http's
-// server. At the first request that is not simple, a connection is handed over to net/http for the rest of
-// its lifetime, together with the bytes already read. fastPath is also the net.Listener from which net/http
-// accepts those connections.
+// fastPath serves simple requests (common HTTP/1.1 requests that are complete in the read buffer; see
+// http1.ReadRequest) with the server's handler, bypassing net/http's server. At the first request that is not
+// simple, a connection is handed over to net/http for the rest of its lifetime, together with the bytes
+// already read. fastPath is also the net.Listener from which net/http accepts those connections.
 type fastPath struct {
 	*drainingListener
 	server           *Server
@@ -144,6 +144,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		}
 		reqCtx := &requestContext{Context: ctx, conn: c}
 		r, size := http1.ReadRequest(reqCtx, input)
+		// ReadRequest returns nil and the request's total size if only part of the body is missing.
 		if r == nil && size > len(input) && size <= cap(input) {
 			input = c.readMore(input, size, bodyWaitTimeout)
 			r, size = http1.ReadRequest(reqCtx, input)
@@ -167,6 +168,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			return p.awaitRequestStart(c, &input) && p.handOverToNetHTTP(c, input)
 		}
 		p.server.conns.setState(c, http.StateIdle)
+		// Parking is the server's EventLoop, if it has one.
 		if p.server.options.Parking != nil && c.detachBackoff.shouldDetach(c.detachable) && !p.draining.Load() &&
 			p.detach(ctx, c, remoteAddr) {
 			return true
@@ -222,6 +224,7 @@ func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 		return true
 	}
 	size := len(*input) + missingBytes
+	// A negative bytesReadAtIdle means that the connection is not marked as idle.
 	if c.bytesReadAtIdle.Load() < 0 {
 		p.server.conns.setState(c, http.StateIdle) // makes it evictable, as it would be in net/http
 	}

@@ -30,6 +30,7 @@ func newServer(o Options) *Server {
 // every test must also pass with it.
 func TestAllAgainWithFastPath(t *testing.T) {
 	t.Parallel()
+	// The last argument names the tests that the second run skips.
 	testkit.RerunWithEnv(t, fastPathEnv, "NetHTTPReads")
 }
 

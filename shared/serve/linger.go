@@ -27,18 +27,19 @@ const (
 type lingerer struct {
 	mu             sync.Mutex // guards the fields below
 	lingeringCount int
-	// nil until shutdown, after which no connection may start lingering; closed when none is left
+	// allClosed is nil until shutdown, after which no connection may start lingering. It is closed when the
+	// last lingering connection has ended.
 	allClosed chan struct{}
 }
 
 // closeInBackground starts a lingering close of c. It returns false and leaves c open if too many connections
 // are lingering or the server is shutting down.
 func (l *lingerer) closeInBackground(c *conn) bool {
-	if l == nil || !l.acquire() {
+	if l == nil || !l.acquireSlot() {
 		return false
 	}
 	go func() {
-		defer l.release()
+		defer l.releaseSlot()
 		defer func() { _ = c.TCPConn.Close() }()
 		if c.CloseWrite() != nil {
 			return
@@ -57,7 +58,8 @@ func (l *lingerer) closeInBackground(c *conn) bool {
 	return true
 }
 
-func (l *lingerer) acquire() bool {
+// acquireSlot counts one more lingering connection. It returns false at maxLingeringConns or during shutdown.
+func (l *lingerer) acquireSlot() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.allClosed != nil || l.lingeringCount == maxLingeringConns {
@@ -67,7 +69,7 @@ func (l *lingerer) acquire() bool {
 	return true
 }
 
-func (l *lingerer) release() {
+func (l *lingerer) releaseSlot() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lingeringCount--

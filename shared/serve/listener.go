@@ -25,7 +25,7 @@ type drainingListener struct {
 	draining      atomic.Bool
 	drainDeadline time.Time // written before draining is set
 
-	lingerer lingerer
+	lingerer lingerer // closes connections whose clients may still be sending
 }
 
 // startDrain makes Accept return the connections in the backlog, and then close the listener.
@@ -60,6 +60,8 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 	}
 }
 
+// acceptOrDrain accepts a connection. After startDrain, it returns only connections from the backlog; once
+// that is empty or drainDeadline has passed, it closes the listener and returns errListenerClosed.
 func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
 	c, err := l.acceptWithFreeDescriptor()
 	if err == nil || !l.draining.Load() {

@@ -64,6 +64,7 @@ func (ct *connTracker) advanceDisconnectWatches() (watchesToPoll []*Watch, mustR
 		case w == nil:
 		case w.advanceAfterScan():
 			watchesToPoll = append(watchesToPoll, w)
+		// The states are ordered, so this Watch has yet to start polling.
 		case w.state.Load() < watchPolling:
 			mustRescan = true
 		}

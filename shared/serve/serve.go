@@ -1,8 +1,8 @@
 // Package serve runs an http.Server with SlimFaas's limits, and shuts it down without losing a request.
 //
 // A request header must arrive within 5 s. By default it may have 16 KiB, and idle connections stay open for
-// 60 s. There is no write timeout, because responses may stream for hours. The server speaks HTTP/1.1 and
-// HTTP/2, the latter also without TLS (by prior knowledge).
+// 60 s. The total time to write a response is not limited, because responses may stream for hours. The server
+// speaks HTTP/1.1 and HTTP/2, the latter also without TLS (by prior knowledge).
 //
 // With Options.Plain, the server has a fast path that serves simple HTTP/1.1 requests (see package http1)
 // without net/http's server. A fast path connection can also be detached: removed from Go's network poller
@@ -36,10 +36,10 @@ const (
 	// say otherwise.
 	defaultMaxStreams = 250
 	// By default, an HTTP/2 peer that is silent for pingIdleTime is pinged. Its connection is closed if it
-	// does not respond within pingTimeout, or accepts no data for writeTimeout.
-	pingIdleTime = 15 * time.Second
-	pingTimeout  = 5 * time.Second
-	writeTimeout = 10 * time.Second
+	// does not respond within pingTimeout, or accepts no data for http2WriteByteTimeout.
+	pingIdleTime          = 15 * time.Second
+	pingTimeout           = 5 * time.Second
+	http2WriteByteTimeout = 10 * time.Second
 	// shutdownIdleDelay is how long a server that is shutting down must have had no request in progress before
 	// it closes its connections.
 	shutdownIdleDelay = 100 * time.Millisecond
@@ -70,12 +70,13 @@ type Options struct {
 	// means no limit. Unlimited, if set, reports whether an address is exempt.
 	MaxPerAddress int
 	Unlimited     func(netip.Addr) bool
-	// Plain enables the fast path, which serves simple requests (nearly all) at less than half the cost of
-	// net/http's server. A connection is handed over to net/http at its first request that is not simple.
-	// Plain is ignored if TLS is set.
+	// Plain enables the fast path, which serves simple ("plain") HTTP/1.1 requests at less than half the cost
+	// of net/http's server. Nearly all requests are simple; a connection is handed over to net/http at its
+	// first one that is not. The name does not mean plaintext, although Plain is ignored if TLS is set.
 	Plain bool
 	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
-	// MarkDetachable. The server takes them back when it shuts down.
+	// MarkDetachable. To "park" a connection is to detach it from its goroutine and move it there. The server
+	// takes the connections back when it shuts down.
 	Parking EventLoop
 	// TLS, if set, makes the server accept only TLS connections.
 	TLS *tls.Config
@@ -138,7 +139,7 @@ func New(o Options) *Server {
 func (o *Options) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
 		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingIdleTime, PingTimeout: pingTimeout,
-		WriteByteTimeout: writeTimeout,
+		WriteByteTimeout: http2WriteByteTimeout,
 	}
 	switch {
 	case o.PeerSilence < 0:
@@ -256,6 +257,8 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.options.Handler.ServeHTTP(w, r)
+	// BodyOf returns the body only if the fast path has buffered all of it. Any other body is streamed from
+	// the connection, and the handler may have left part of it unread.
 	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
 		if c := requestConn(r); c != nil {
 			c.peerMayStillSend.Store(true) // until the next request begins
@@ -263,14 +266,15 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// closeIdleConns closes the idle connections that have no unread input. It must run before http.Server.Shutdown,
-// which closes idle connections without checking for input.
+// closeIdleConns closes the idle HTTP/1 connections that have no unread input. It repeats that every
+// millisecond, up to maxChecks times, until it finds no idle one left. It must run before
+// http.Server.Shutdown, which closes idle connections without checking for input.
 func (s *Server) closeIdleConns(ctx context.Context) {
 	const maxChecks = 50
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for range maxChecks {
-		if s.conns.closeIdleHTTP1() == 0 {
+		if s.conns.closeAndCountIdleHTTP1() == 0 {
 			return
 		}
 		select {
@@ -289,34 +293,36 @@ func (s *Server) awaitFirstRequests(ctx context.Context) {
 	const requiredChecks = 4
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for quietChecks := 0; quietChecks < requiredChecks; quietChecks++ {
+	for passedChecks := 0; passedChecks < requiredChecks; passedChecks++ {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 		if s.conns.expectsFirstRequest() {
-			quietChecks = -1
+			passedChecks = -1
 		}
 	}
 }
 
-// closeConnsWhenServerIdle runs during shutdown. It closes the unused connections once no request has been in
-// progress for shutdownIdleDelay; a request that arrives at that moment is still served. Otherwise net/http
-// would keep each idle HTTP/2 connection open for a second after its GOAWAY.
+// closeConnsWhenServerIdle runs during shutdown. Once no request has been in progress for shutdownIdleDelay,
+// it closes the connections that have no unread input; a request that arrives at that moment is still served.
+// Otherwise net/http would keep each idle HTTP/2 connection open for a second after its GOAWAY.
 func (s *Server) closeConnsWhenServerIdle(ctx context.Context) {
 	const requiredChecks = 5
 	tick := time.NewTicker(shutdownIdleDelay / requiredChecks)
 	defer tick.Stop()
-	for quietChecks := 0; quietChecks < requiredChecks; {
+	for idleChecks := 0; idleChecks < requiredChecks; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		quietChecks++
-		if !s.conns.hasNoRequests() || quietChecks == requiredChecks && s.conns.closeUnused() > 0 {
-			quietChecks = 0
+		idleChecks++
+		// Restart the wait if a request is in progress, or if a connection was left open because of unread
+		// input.
+		if !s.conns.hasNoRequests() || idleChecks == requiredChecks && s.conns.closeWithoutRequestOrInput() > 0 {
+			idleChecks = 0
 		}
 	}
 }

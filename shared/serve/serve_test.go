@@ -13,18 +13,19 @@ import (
 	"time"
 )
 
+// startServer creates a server from o, runs it with runServer, and returns its base URL.
 func startServer(
-	t *testing.T, o Options, drain time.Duration,
+	t *testing.T, o Options, drainTimeout time.Duration,
 ) (url string, stop context.CancelFunc, runErr chan error) {
 	t.Helper()
 	o.Name, o.Log = "test", slog.New(slog.DiscardHandler)
 	s := newServer(o)
-	stop, runErr = runServer(t, s, drain)
+	stop, runErr = runServer(t, s, drainTimeout)
 	return "http://" + s.Addr().String(), stop, runErr
 }
 
 // runServer runs s until stop is called or the test ends. runErr receives the result of Run.
-func runServer(t *testing.T, s *Server, drain time.Duration) (stop context.CancelFunc, runErr chan error) {
+func runServer(t *testing.T, s *Server, drainTimeout time.Duration) (stop context.CancelFunc, runErr chan error) {
 	t.Helper()
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
@@ -32,7 +33,7 @@ func runServer(t *testing.T, s *Server, drain time.Duration) (stop context.Cance
 	ctx, stop := context.WithCancel(t.Context())
 	runErr = make(chan error, 1)
 	var running sync.WaitGroup
-	running.Go(func() { runErr <- s.Run(ctx, drain) })
+	running.Go(func() { runErr <- s.Run(ctx, drainTimeout) })
 	t.Cleanup(func() { stop(); running.Wait() })
 	return stop, runErr
 }

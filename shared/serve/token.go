@@ -67,8 +67,9 @@ func IsLoopbackAddr(addr string) bool {
 	return strings.EqualFold(host, "localhost") || (ip != nil && ip.IsLoopback())
 }
 
-// RefuseInsecure returns an error if addr is reachable from other machines, unless insecure (the …_INSECURE
-// setting) allows that. Call it before listening without TLS for connections from other SlimFaas programs.
+// RefuseInsecure returns an error if addr is reachable from other machines, unless insecure (a program's
+// setting, such as QUEUE_INSECURE) allows that. Call it before listening without TLS for connections from
+// other SlimFaas programs.
 func RefuseInsecure(addr string, insecure bool) error {
 	if insecure || IsLoopbackAddr(addr) {
 		return nil

@@ -25,8 +25,9 @@ type Watch struct {
 	closer                io.Closer
 	disconnected          atomic.Bool
 	backgroundReadSkipped atomic.Bool // net/http makes no background read during this request
-	state                 atomic.Int32
-	pollDone              chan struct{} // closed when polling ends; set before state becomes watchPolling
+	// state holds one of the constants from watchStarted to watchStopped.
+	state    atomic.Int32
+	pollDone chan struct{} // closed when polling ends; set before state becomes watchPolling
 }
 
 // The states of a Watch, in the order in which they occur.
@@ -41,6 +42,7 @@ const (
 // uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. A
 // stopped Watch may be started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
+	// BodyOf returns nil unless the whole body is already buffered in memory.
 	if r.ProtoMajor != 1 || r.TLS != nil || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
 		return false
 	}

@@ -25,8 +25,8 @@ type watchServer struct {
 	addr         string
 	startResults chan bool // the result of Watch.Start
 	release      chan struct{}
-	stopResults  chan bool // the result of Watch.Stop
-	disconnected chan struct{}
+	stopResults  chan bool     // the result of Watch.Stop
+	disconnected chan struct{} // receives a value when the Watch reports a disconnect
 }
 
 func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
