@@ -15,19 +15,19 @@ import (
 // predecessor), and the spelling under which it was set. The value is converted from .NET's notation, in
 // which lists are written as A__0, A__1 and so on, and durations as hh:mm:ss or as a number whose unit is in
 // the name.
-func (e environment) lookupAlias(alias string, t reflect.Type) (value, name string) {
-	key := canonicalName(alias)
-	if names := e.namesByCanonical[key]; len(names) > 0 {
+func (e environment) lookupAlias(alias string, settingType reflect.Type) (value, name string) {
+	canonicalAlias := canonicalName(alias)
+	if names := e.namesByCanonical[canonicalAlias]; len(names) > 0 {
 		name = names[0]
 		if slices.Contains(names, alias) {
 			name = alias
 		}
 		value = e.valueByName[name]
 	}
-	if t.Kind() == reflect.Slice {
+	if settingType.Kind() == reflect.Slice {
 		var items []string
 		for i := 0; ; i++ {
-			names := e.namesByCanonical[key+":"+strconv.Itoa(i)]
+			names := e.namesByCanonical[canonicalAlias+":"+strconv.Itoa(i)]
 			if len(names) == 0 {
 				break
 			}
@@ -37,9 +37,9 @@ func (e environment) lookupAlias(alias string, t reflect.Type) (value, name stri
 		if len(items) > 0 {
 			value = strings.Join(items, ",")
 		}
-		value = normalizeValue(t, value)
+		value = normalizeValue(settingType, value)
 	}
-	if t == reflect.TypeFor[time.Duration]() {
+	if settingType == reflect.TypeFor[time.Duration]() {
 		value = convertDuration(alias, value)
 	}
 	return value, name
@@ -68,8 +68,9 @@ func convertDuration(name, value string) string {
 // program may read them. The launcher that sets the variable warns about those that no program reads.
 const SharedEnvironmentVariable = "SLIMFAAS_TOGETHER"
 
-// warningsForUnusedVariables returns a warning for each variable that seems meant for this program but is not read:
-// unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
+// warningsForUnusedVariables returns a warning for each variable that seems meant for this program but is not
+// read: unknown names with its prefix, and SlimFaas for .NET settings that have no effect here. usedAliases
+// holds the canonical names (see canonicalName) of the .NET settings that the program does read.
 func (e environment) warningsForUnusedVariables(
 	prefix string, groups []settingGroup, usedAliases map[string]bool,
 ) []string {
@@ -83,7 +84,7 @@ func (e environment) warningsForUnusedVariables(
 	for name := range e.valueByName {
 		key := canonicalName(name)
 		switch {
-		case slices.Contains(knownNames, name) || usedAliases[key] || usedAliases[withoutIndex(key)]:
+		case slices.Contains(knownNames, name) || usedAliases[key] || usedAliases[trimListIndex(key)]:
 		case prefix != "" && strings.HasPrefix(name, prefix) && !isServiceLink(name):
 			warning := fmt.Sprintf("%s is not a setting of this program", name)
 			if closestName := typed.ClosestMatch(name, knownNames); closestName != "" {
@@ -99,8 +100,8 @@ func (e environment) warningsForUnusedVariables(
 	return warnings
 }
 
-// withoutIndex removes a trailing list index, such as ":0", from a canonical name.
-func withoutIndex(key string) string {
+// trimListIndex removes a trailing list index, such as ":0", from a canonical name.
+func trimListIndex(key string) string {
 	i := strings.LastIndexByte(key, ':')
 	if i < 0 {
 		return key

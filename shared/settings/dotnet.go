@@ -74,9 +74,9 @@ var obsoleteDotnetNames = map[string]string{
 	"MOCK_KUBERNETES_FUNCTIONS":                          "",
 }
 
-// explainUnusedDotnetSetting explains why a SlimFaas for .NET variable is not read. key is the canonical form
-// of name. It returns false for any other variable.
-func explainUnusedDotnetSetting(key, name string) (string, bool) {
+// explainUnusedDotnetSetting explains why a SlimFaas for .NET variable is not read. canonicalKey is
+// canonicalName(name). It returns false for any other variable.
+func explainUnusedDotnetSetting(canonicalKey, name string) (string, bool) {
 	if replacement, ok := obsoleteDotnetNames[name]; ok {
 		if replacement == "" {
 			return "the original removed it", true
@@ -84,7 +84,8 @@ func explainUnusedDotnetSetting(key, name string) (string, bool) {
 		return "an old name the original reads no more; it was replaced by " + replacement, true
 	}
 	for _, n := range unusedDotnetSettingNotes {
-		if key == n.key || withoutIndex(key) == n.key || strings.HasSuffix(n.key, ":") && strings.HasPrefix(key, n.key) {
+		if canonicalKey == n.key || trimListIndex(canonicalKey) == n.key ||
+			strings.HasSuffix(n.key, ":") && strings.HasPrefix(canonicalKey, n.key) {
 			return n.note, true
 		}
 	}

@@ -19,6 +19,7 @@ func normalizeValue(t reflect.Type, value string) string {
 	if !isList(t) {
 		return typed.Unquote(value)
 	}
+	// The nil means that no item may contain a semicolon, so every semicolon separates items.
 	items := typed.SplitList(value, nil)
 	if t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[netip.Prefix]() {
 		for i, item := range items {
@@ -94,8 +95,8 @@ func (f field) bounds() (minValue, maxValue int64, hasBounds bool) {
 	return minValue, maxValue, true
 }
 
-// clamp limits a number to the field's bounds. It returns any other text unchanged.
-func (f field) clamp(value string) string {
+// clampToBounds limits a number to the field's bounds. It returns any other text unchanged.
+func (f field) clampToBounds(value string) string {
 	minValue, maxValue, hasBounds := f.bounds()
 	n, ok := typed.Size(value)
 	if !hasBounds || !ok || n >= minValue && n <= maxValue {

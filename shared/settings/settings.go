@@ -58,21 +58,21 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 	for _, g := range groups {
 		allParsed := true
 		for _, f := range g.fields {
-			values, sourceName, lookupWarnings := vars.lookup(f)
+			ownVariable, sourceName, lookupWarnings := vars.lookup(f)
 			warnings = append(warnings, lookupWarnings...)
 			for _, name := range f.aliases {
 				usedAliases[canonicalName(name)] = true
 			}
-			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(values) > 0 {
+			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(ownVariable) > 0 {
 				recorder.RecordGiven(f.tagName)
 			}
-			if err := f.parseAndSet(values, sourceName); err != nil {
+			if err := f.parseAndSet(ownVariable, sourceName); err != nil {
 				allParsed = false
 				errs = append(errs, err)
 			}
 		}
 		if allParsed {
-			errs = append(errs, validate(g.value))
+			errs = append(errs, callValidator(g.value))
 		}
 	}
 	warnings = append(warnings, vars.warningsForUnusedVariables(prefix, groups, usedAliases)...)
@@ -80,7 +80,8 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 	return slices.Compact(warnings), errors.Join(errs...)
 }
 
-func validate(v reflect.Value) error {
+// callValidator calls the Validate method of the struct v, if it has one.
+func callValidator(v reflect.Value) error {
 	if v.CanAddr() {
 		v = v.Addr()
 	}
@@ -95,10 +96,11 @@ func validate(v reflect.Value) error {
 
 // field is one setting in a configuration struct.
 type field struct {
-	value            reflect.Value
-	structField      reflect.StructField
-	name             string // the environment variable, including the prefix
-	tagName          string // the name in the env tag, without the prefix
+	value       reflect.Value
+	structField reflect.StructField
+	name        string // the environment variable, including the prefix
+	tagName     string // the name in the env tag, without the prefix
+	// aliases are the names of the setting in SlimFaas for .NET, from the alias tag.
 	aliases          []string
 	isSecret         bool
 	declarationIndex int // position in declaration order, across all structs
@@ -130,6 +132,8 @@ func collectGroups(prefix string, v reflect.Value) ([]settingGroup, error) {
 	return groups, nil
 }
 
+// walkStruct returns the groups of v and its nested structs, inner ones first. prefix is programPrefix
+// followed by the envPrefix tags of the enclosing structs. fieldCount counts the settings found so far.
 func walkStruct(programPrefix, prefix string, v reflect.Value, fieldCount *int) ([]settingGroup, error) {
 	var groups []settingGroup
 	current := settingGroup{value: v}
@@ -180,19 +184,20 @@ func fieldsInOrder(groups []settingGroup) []field {
 	return fields
 }
 
-// parseAndSet sets the field from values. sourceName is the variable to name in errors. The field is passed to
-// caarlos0/env in a struct of its own, so that an error can be attributed to its variable.
-func (f field) parseAndSet(values map[string]string, sourceName string) error {
+// parseAndSet sets the field from ownVariable, which holds the field's variable, or is empty if that is not
+// set. sourceName is the variable to name in errors. The field is passed to caarlos0/env in a struct of its
+// own, so that an error can be attributed to its variable.
+func (f field) parseAndSet(ownVariable map[string]string, sourceName string) error {
 	singleFieldStruct := reflect.New(reflect.StructOf([]reflect.StructField{
 		{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag},
 	}))
 	singleFieldStruct.Elem().Field(0).Set(f.value)
 	err := env.ParseWithOptions(singleFieldStruct.Interface(), env.Options{
-		Environment: values,
+		Environment: ownVariable,
 		Prefix:      strings.TrimSuffix(f.name, f.tagName),
 		FuncMap:     f.parsers(),
 	})
-	value, isSet := values[f.name]
+	value, isSet := ownVariable[f.name]
 	if minValue, maxValue, hasBounds := f.bounds(); err == nil && hasBounds {
 		if n := singleFieldStruct.Elem().Field(0).Int(); n < minValue || n > maxValue {
 			return fmt.Errorf("reading %s=%q: expected a number from %d to %d", sourceName, value, minValue, maxValue)
@@ -207,12 +212,13 @@ func (f field) parseAndSet(values map[string]string, sourceName string) error {
 	case !errors.As(err, &parseErr):
 		return fmt.Errorf("reading %s: %w", f.name, err)
 	case f.isSecret:
-		return fmt.Errorf("reading %s: expected %s (the value is secret)", sourceName, typeName(f.structField.Type))
+		return fmt.Errorf("reading %s: expected %s (the value is secret)", sourceName, displayTypeName(f.structField.Type))
 	case !isSet || value == "":
 		return fmt.Errorf("reading %s: its default %q is no %s: %w",
-			f.name, f.structField.Tag.Get("envDefault"), typeName(f.structField.Type), parseErr.Err)
+			f.name, f.structField.Tag.Get("envDefault"), displayTypeName(f.structField.Type), parseErr.Err)
 	default:
-		return fmt.Errorf("reading %s=%q: expected %s: %w", sourceName, value, typeName(f.structField.Type), parseErr.Err)
+		return fmt.Errorf("reading %s=%q: expected %s: %w", sourceName, value, displayTypeName(f.structField.Type),
+			parseErr.Err)
 	}
 }
 
@@ -240,14 +246,14 @@ func canonicalName(name string) string {
 	return strings.ToLower(strings.ReplaceAll(name, "__", ":"))
 }
 
-// lookup returns an environment that has only the field's variable, and the name that the value came from.
-// The field's own name takes precedence, followed by its aliases in order.
-func (e environment) lookup(f field) (values map[string]string, sourceName string, warnings []string) {
+// lookup returns a map that holds only the field's variable, or is empty if that is not set, and the name
+// that the value came from. The field's own name takes precedence, followed by its aliases in order.
+func (e environment) lookup(f field) (ownVariable map[string]string, sourceName string, warnings []string) {
 	value := normalizeValue(f.structField.Type, e.valueByName[f.name])
 	sourceName = f.name
 	for _, alias := range f.aliases {
 		aliasValue, name := e.lookupAlias(alias, f.structField.Type)
-		if clamped := f.clamp(aliasValue); clamped != aliasValue {
+		if clamped := f.clampToBounds(aliasValue); clamped != aliasValue {
 			if value == "" {
 				warnings = append(warnings,
 					fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, aliasValue, f.name, clamped))

@@ -14,10 +14,10 @@ import (
 )
 
 type listenerSettings struct {
-	Public string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Where everybody calls."`
-	Idle   time.Duration `env:"IDLE" envDefault:"60s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"Idle connections close after this; 0 never."`
-	Header int           `env:"HEADER_BYTES" envDefault:"32" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"10,64" doc:"Bytes."`
-	Limit  int           `env:"LIMIT" envDefault:"7" doc:"How many | at most."`
+	PublicAddress  string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Where everybody calls."`
+	IdleTimeout    time.Duration `env:"IDLE" envDefault:"60s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"Idle connections close after this; 0 never."`
+	MaxHeaderBytes int           `env:"HEADER_BYTES" envDefault:"32" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"10,64" doc:"Bytes."`
+	Limit          int           `env:"LIMIT" envDefault:"7" doc:"How many | at most."`
 }
 
 func (l listenerSettings) Validate() error {
@@ -27,22 +27,24 @@ func (l listenerSettings) Validate() error {
 	return nil
 }
 
-type trustSettings struct {
-	Proxies []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Networks."`
-	Origins []string       `env:"ORIGINS" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins."`
-	Wait    time.Duration  `env:"WAIT" alias:"RaftClientHandler:ConnectTimeoutMilliseconds" doc:"Wait."`
-	Token   string         `env:"TOKEN" secret:"true" doc:"Token."`
-	Bus     []string       `env:"BUS" doc:"Bus."`
+// assortedSettings has one setting of each special kind: lists, a duration without a default, and a secret.
+type assortedSettings struct {
+	Proxies        []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Networks."`
+	Origins        []string       `env:"ORIGINS" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins."`
+	ConnectTimeout time.Duration  `env:"WAIT" alias:"RaftClientHandler:ConnectTimeoutMilliseconds" doc:"Wait."`
+	Token          string         `env:"TOKEN" secret:"true" doc:"Token."`
+	BusURLs        []string       `env:"BUS" doc:"Bus."`
 }
 
 type config struct {
-	Log   settings.Log
-	HTTP  listenerSettings `envPrefix:"HTTP_"`
-	Trust trustSettings
-	Name  string `env:"NAME,required" doc:"Name."`
-	State any    `env:"-"`
+	Log      settings.Log
+	HTTP     listenerSettings `envPrefix:"HTTP_"`
+	Assorted assortedSettings
+	Name     string `env:"NAME,required" doc:"Name."`
+	State    any    `env:"-"`
 }
 
+// mustLoad loads a config from environ plus the required EDGE_NAME, and returns it with the warnings.
 func mustLoad(t *testing.T, environ ...string) (config, []string) {
 	t.Helper()
 	var cfg config
@@ -56,7 +58,8 @@ func mustLoad(t *testing.T, environ ...string) (config, []string) {
 func TestDefaultsApplyAndEmptyCountsAsMissing(t *testing.T) {
 	t.Parallel()
 	cfg, warnings := mustLoad(t, "EDGE_HTTP_LIMIT=")
-	if cfg.HTTP.Public != ":5000" || cfg.HTTP.Idle != time.Minute || cfg.HTTP.Limit != 7 || cfg.Name != "edge-0" {
+	if cfg.HTTP.PublicAddress != ":5000" || cfg.HTTP.IdleTimeout != time.Minute || cfg.HTTP.Limit != 7 ||
+		cfg.Name != "edge-0" {
 		t.Errorf("cfg = %+v", cfg)
 	}
 	if cfg.Log.Level.Level() != slog.LevelInfo || len(warnings) != 0 {
@@ -67,12 +70,12 @@ func TestDefaultsApplyAndEmptyCountsAsMissing(t *testing.T) {
 func TestSharedNamesHaveNoPrefixAndListsAreNormalized(t *testing.T) {
 	t.Parallel()
 	cfg, warnings := mustLoad(t, "LOG_LEVEL=debug", "EDGE_TRUSTED_PROXIES= 10.0.0.0/8 , ::1,", "EDGE_HTTP_IDLE=90s")
-	if cfg.Log.Level.Level() != slog.LevelDebug || cfg.HTTP.Idle != 90*time.Second {
+	if cfg.Log.Level.Level() != slog.LevelDebug || cfg.HTTP.IdleTimeout != 90*time.Second {
 		t.Errorf("cfg = %+v", cfg)
 	}
 	want := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::1/128")}
-	if !slices.Equal(cfg.Trust.Proxies, want) || len(warnings) != 0 {
-		t.Errorf("proxies %v, warnings %q", cfg.Trust.Proxies, warnings)
+	if !slices.Equal(cfg.Assorted.Proxies, want) || len(warnings) != 0 {
+		t.Errorf("proxies %v, warnings %q", cfg.Assorted.Proxies, warnings)
 	}
 }
 
@@ -80,12 +83,13 @@ func TestLenientValueSyntax(t *testing.T) {
 	t.Parallel()
 	cfg, _ := mustLoad(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc",
 		"EDGE_TRUSTED_PROXIES=10.0.0.1;10.1.0.0/16", "EDGE_WAIT=10 min")
-	if cfg.HTTP.Public != ":8080" || cfg.HTTP.Idle != 5*time.Minute || cfg.Trust.Wait != 10*time.Minute {
+	if cfg.HTTP.PublicAddress != ":8080" || cfg.HTTP.IdleTimeout != 5*time.Minute ||
+		cfg.Assorted.ConnectTimeout != 10*time.Minute {
 		t.Errorf("cfg = %+v", cfg)
 	}
-	if !slices.Equal(cfg.Trust.Bus, []string{"a", "b", "c"}) ||
-		fmt.Sprint(cfg.Trust.Proxies) != "[10.0.0.1/32 10.1.0.0/16]" {
-		t.Errorf("lists are %q and %v", cfg.Trust.Bus, cfg.Trust.Proxies)
+	if !slices.Equal(cfg.Assorted.BusURLs, []string{"a", "b", "c"}) ||
+		fmt.Sprint(cfg.Assorted.Proxies) != "[10.0.0.1/32 10.1.0.0/16]" {
+		t.Errorf("lists are %q and %v", cfg.Assorted.BusURLs, cfg.Assorted.Proxies)
 	}
 	var invalidCfg config
 	if _, err := settings.Load("EDGE_", &invalidCfg, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil ||
@@ -102,33 +106,33 @@ func TestDotnetAliases(t *testing.T) {
 		check   func(config) bool
 	}{
 		{"exact", []string{"SlimFaas__CorsAllowOrigin=https://a, https://b"}, func(c config) bool {
-			return slices.Equal(c.Trust.Origins, []string{"https://a", "https://b"})
+			return slices.Equal(c.Assorted.Origins, []string{"https://a", "https://b"})
 		}},
 		{"colons and case", []string{"slimfaas:CORSALLOWORIGIN=x"}, func(c config) bool {
-			return slices.Equal(c.Trust.Origins, []string{"x"})
+			return slices.Equal(c.Assorted.Origins, []string{"x"})
 		}},
 		{"array items", []string{"SlimFaas__CorsAllowOrigin__0=x", "slimfaas__corsalloworigin__1=y"}, func(c config) bool {
-			return slices.Equal(c.Trust.Origins, []string{"x", "y"})
+			return slices.Equal(c.Assorted.Origins, []string{"x", "y"})
 		}},
 		{"networks and plain addresses", []string{
 			"SlimFaas__TrustedProxies__0=10.0.0.5", "SlimFaas__TrustedProxies__1=10.250.1.0/28",
 			"SlimFaas__TrustedProxies__2=::ffff:10.0.0.6",
 		}, func(c config) bool {
-			return slices.Equal(c.Trust.Proxies, []netip.Prefix{
+			return slices.Equal(c.Assorted.Proxies, []netip.Prefix{
 				netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("10.250.1.0/28"), netip.MustParsePrefix("10.0.0.6/32"),
 			})
 		}},
 		{"unit in the name", []string{"RaftClientHandler__ConnectTimeoutMilliseconds=1500"}, func(c config) bool {
-			return c.Trust.Wait == 1500*time.Millisecond
+			return c.Assorted.ConnectTimeout == 1500*time.Millisecond
 		}},
 		{"time span", []string{"Kestrel__Limits__KeepAliveTimeout=00:05:00"}, func(c config) bool {
-			return c.HTTP.Idle == 5*time.Minute
+			return c.HTTP.IdleTimeout == 5*time.Minute
 		}},
 		{".NET log level name", []string{"Logging__LogLevel__Default=Warning"}, func(c config) bool {
 			return c.Log.Level.Level() == slog.LevelWarn
 		}},
 		{"own name equal to the alias", []string{"EDGE_ORIGINS=x", "SlimFaas__CorsAllowOrigin= x"}, func(c config) bool {
-			return slices.Equal(c.Trust.Origins, []string{"x"})
+			return slices.Equal(c.Assorted.Origins, []string{"x"})
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -145,8 +149,8 @@ func TestOutOfRangeNumberIsClampedOnlyForAlias(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]int{"131072": 64, "1": 10, "1Mi": 64, "50": 50} {
 		cfg, warnings := mustLoad(t, "Kestrel__Limits__MaxRequestHeadersTotalSize="+value)
-		if cfg.HTTP.Header != want || (len(warnings) == 0) != (value == "50") {
-			t.Errorf("alias value %s gives %d, warnings %q", value, cfg.HTTP.Header, warnings)
+		if cfg.HTTP.MaxHeaderBytes != want || (len(warnings) == 0) != (value == "50") {
+			t.Errorf("alias value %s gives %d, warnings %q", value, cfg.HTTP.MaxHeaderBytes, warnings)
 		}
 	}
 	for name, value := range map[string]string{

@@ -45,6 +45,7 @@ func (f field) displayValue() string {
 	return formatValue(f.value)
 }
 
+// formatValue formats a setting's value for the log, and redacts the password in a URL.
 func formatValue(v reflect.Value) string {
 	if v.Kind() == reflect.Slice {
 		items := make([]string, v.Len())
@@ -82,35 +83,36 @@ func Markdown(prefix string, cfg any) string {
 	for _, f := range fieldsInOrder(groups) {
 		defaultCell := "–"
 		if value, ok := f.structField.Tag.Lookup("envDefault"); ok && value != "" {
-			defaultCell = "`" + escapeCell(value) + "`"
+			defaultCell = "`" + escapeMarkdownCell(value) + "`"
 		}
 		aliases := make([]string, len(f.aliases))
 		for i, alias := range f.aliases {
-			aliases[i] = "`" + escapeCell(alias) + "`"
+			aliases[i] = "`" + escapeMarkdownCell(alias) + "`"
 		}
 		doc := f.structField.Tag.Get("doc")
 		if f.isSecret {
 			doc += " Never shown."
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), defaultCell, escapeCell(doc),
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, displayTypeName(f.structField.Type), defaultCell,
+			escapeMarkdownCell(doc),
 			strings.Join(aliases, ", "))
 	}
 	return b.String()
 }
 
-func escapeCell(s string) string {
+func escapeMarkdownCell(s string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(s, "|", `\|`), "\n", " ")
 }
 
-// typeName returns the name of a type as shown to users.
-func typeName(t reflect.Type) string {
+// displayTypeName returns the name of a type as shown to users.
+func displayTypeName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
 		return "duration"
 	case t == reflect.TypeFor[Level]() || t == reflect.TypeFor[slog.Level]():
 		return "log level"
 	case t.Kind() == reflect.Slice:
-		return "comma list of " + typeName(t.Elem()) + "s"
+		return "comma list of " + displayTypeName(t.Elem()) + "s"
 	case t.PkgPath() == "net/netip" && t.Name() == "Prefix":
 		return "network"
 	case t.PkgPath() == "net/netip":
@@ -127,7 +129,7 @@ func typeName(t reflect.Type) string {
 	case reflect.String:
 		return "text"
 	case reflect.Pointer:
-		return typeName(t.Elem())
+		return displayTypeName(t.Elem())
 	}
 	return t.Name()
 }

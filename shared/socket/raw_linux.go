@@ -27,10 +27,11 @@ func WithRawSyscalls(c net.Conn) net.Conn {
 		return c
 	}
 	wrapped := &rawConn{TCPConn: tcp, raw: raw}
-	wrapped.reading.tryIO, wrapped.writing.tryIO = wrapped.reading.receive, wrapped.writing.send
+	wrapped.reading.tryIO, wrapped.writing.tryIO = wrapped.reading.tryRead, wrapped.writing.tryWrite
 	return wrapped
 }
 
+// rawConn is a TCP connection whose Read and Write use raw system calls.
 type rawConn struct {
 	*net.TCPConn
 	raw              syscall.RawConn
@@ -83,6 +84,8 @@ func (c *rawConn) wrapError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
+// run reads into or writes p, and returns the number of bytes transferred. poll is the Read or Write method
+// of a syscall.RawConn.
 func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -95,7 +98,8 @@ func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (i
 	return t.bytesDone, err
 }
 
-func (t *transfer) receive(fd uintptr) (finished bool) {
+// tryRead reads once into t.buf. It returns false if no data is available yet.
+func (t *transfer) tryRead(fd uintptr) (finished bool) {
 	for {
 		t.bytesDone, t.err = read(fd, t.buf)
 		if !errors.Is(t.err, syscall.EINTR) {
@@ -104,7 +108,8 @@ func (t *transfer) receive(fd uintptr) (finished bool) {
 	}
 }
 
-func (t *transfer) send(fd uintptr) (finished bool) {
+// tryWrite writes the rest of t.buf. It returns false if the socket's send buffer fills up first.
+func (t *transfer) tryWrite(fd uintptr) (finished bool) {
 	for t.bytesDone < len(t.buf) {
 		var n int
 		n, t.err = write(fd, t.buf[t.bytesDone:])

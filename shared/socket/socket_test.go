@@ -81,10 +81,10 @@ func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 	setDeadline := func(dialed net.Conn, _ *net.TCPConn) { dialed.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
 	closeLocally := func(dialed net.Conn, _ *net.TCPConn) { go dialed.Close() }
 	resetByPeer := func(_ net.Conn, accepted *net.TCPConn) { accepted.SetLinger(0); accepted.Close() }
-	for name, x := range map[string]struct {
-		cause func(dialed net.Conn, accepted *net.TCPConn)
-		call  func(net.Conn) error
-		want  error
+	for name, testCase := range map[string]struct {
+		provokeError func(dialed net.Conn, accepted *net.TCPConn)
+		doIO         func(net.Conn) error
+		want         error
 	}{
 		"read past deadline":  {setDeadline, read, os.ErrDeadlineExceeded},
 		"write past deadline": {setDeadline, writeUntilError, os.ErrDeadlineExceeded},
@@ -97,10 +97,10 @@ func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 		var errorTexts []string
 		for _, dial := range []func(network, address string) (net.Conn, error){net.Dial, new(Dialer).Dial} {
 			dialed, accepted := connPair(t, dial)
-			x.cause(dialed, accepted)
-			err := x.call(dialed)
-			if !errors.Is(err, x.want) {
-				t.Fatalf("%s: %v, want %v", name, err, x.want)
+			testCase.provokeError(dialed, accepted)
+			err := testCase.doIO(dialed)
+			if !errors.Is(err, testCase.want) {
+				t.Fatalf("%s: %v, want %v", name, err, testCase.want)
 			}
 			addresses := accepted.RemoteAddr().String() + "->" + accepted.LocalAddr().String()
 			errorTexts = append(errorTexts, strings.Replace(err.Error(), addresses, "", 1))

@@ -24,9 +24,9 @@ const (
 	// maxEntries limits the entries buffered while the queue is unavailable. At the limit, all of them are
 	// discarded.
 	maxEntries = 50_000
-	// maxPendingFlushes limits the queued requests for an immediate report, which are sent when someone reads
+	// maxPendingReportRequests limits the queued requests for an immediate report, which are sent when someone reads
 	// the statistics. Further requests are dropped, and those readers see slightly older data.
-	maxPendingFlushes = 16
+	maxPendingReportRequests = 16
 )
 
 // Bus is the part of the bus client that an Outbox uses.
@@ -41,9 +41,10 @@ type SubmitFunc func(ctx context.Context, report *wire.StatsReport, baseTime tim
 
 // Outbox buffers statistics entries until the queue has acknowledged them. It is safe for concurrent use.
 type Outbox struct {
-	submit      SubmitFunc
-	bus         Bus
-	log         *slog.Logger
+	submit SubmitFunc
+	bus    Bus
+	log    *slog.Logger
+	// baseTime is when the outbox was created. The timestamps of entries are relative to it.
 	baseTime    time.Time
 	entriesLost atomic.Bool
 	// unackedReport is resent unchanged until the queue acknowledges it. Only Run accesses it.
@@ -53,8 +54,8 @@ type Outbox struct {
 	entries []*wire.StatsEntry
 }
 
-// NewOutbox returns an outbox with a new sender ID. Use one per edge process, or per leadership term of a
-// scaler.
+// NewOutbox returns an outbox with a new random sender ID, by which the queue tells its reports from those of
+// other outboxes. Use one per edge process, or per leadership term of a scaler.
 func NewOutbox(submit SubmitFunc, bus Bus, log *slog.Logger) *Outbox {
 	return &Outbox{
 		submit: submit, bus: bus, log: log, baseTime: time.Now(), unackedReport: &wire.StatsReport{Sender: rand.Uint64()},
@@ -82,12 +83,12 @@ func (o *Outbox) CheckAndClearLoss() bool { return o.entriesLost.Swap(false) }
 // when ctx is done. Before each report it calls collect, which may add the latest entries. Empty reports are
 // not sent.
 func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, isFinal bool)) {
-	flushRequests := make(chan string, maxPendingFlushes)
+	reportRequests := make(chan string, maxPendingReportRequests)
 	// A message on SubjectStatsFlush asks for an immediate report. The reply, an empty wire.StatsAsk message,
 	// tells the requester that the report has been sent.
 	if stop, err := o.bus.Subscribe(wire.SubjectStatsFlush, func(_ []byte, replySubject string) {
 		select {
-		case flushRequests <- replySubject:
+		case reportRequests <- replySubject:
 		default:
 		}
 	}); err == nil { // fails only if the bus is closed
@@ -100,7 +101,7 @@ func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, isFinal bo
 		case <-tick.C:
 			collect(time.Now(), false)
 			o.flush(ctx)
-		case replySubject := <-flushRequests:
+		case replySubject := <-reportRequests:
 			collect(time.Now(), false)
 			o.flush(ctx)
 			_ = o.bus.Respond(replySubject, &wire.StatsAsk{}) // best effort: the reader waits only briefly
@@ -132,7 +133,7 @@ func (o *Outbox) flush(ctx context.Context) {
 			return
 		}
 		o.unackedReport.Entries = nil
-		if receipt.GetBeginAnew() { // the queue lost our earlier reports, and asks for the full state again
+		if receipt.GetBeginAnew() { // BeginAnew: the queue has lost the earlier reports and needs the full state
 			o.entriesLost.Store(true)
 		}
 	}

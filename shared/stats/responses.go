@@ -8,8 +8,8 @@ import (
 
 // Period is the time span that a response covers. Times are Unix milliseconds.
 type Period struct {
-	Range string `json:"Range"` // hour or week
-	Now   int64  `json:"Now"`
+	Range string `json:"Range"` // the requested span: "hour" or "week"
+	Now   int64  `json:"Now"`   // the end of the period: when the response was created
 	Since int64  `json:"Since"` // there is no data before this time
 }
 
@@ -18,9 +18,10 @@ type Period struct {
 type History struct {
 	Period
 	// From is the start of the first step, and Step is the length of each, in milliseconds.
-	From     int64     `json:"From"`
-	Step     int64     `json:"Step"`
-	Calls    []uint64  `json:"Calls"`
+	From  int64    `json:"From"`
+	Step  int64    `json:"Step"`
+	Calls []uint64 `json:"Calls"`
+	// Errors counts the calls that failed, and Wakes counts the cold starts.
 	Errors   []uint64  `json:"Errors"`
 	Wakes    []uint64  `json:"Wakes"`
 	CallMs   []float64 `json:"CallMs"`   // mean duration of a call
@@ -29,7 +30,8 @@ type History struct {
 	Total    Totals    `json:"Total"`
 }
 
-// Totals holds the counts (Calls, Errors, Wakes) and means (the rest) for a time span. A mean without
+// Totals summarizes a time span: the number of calls, failed calls (Errors) and cold starts (Wakes), the mean
+// durations of a call and of a cold start in milliseconds, and the mean number of replicas. A mean without
 // samples is 0.
 type Totals struct {
 	Calls    uint64  `json:"Calls"`
@@ -58,9 +60,9 @@ type Savings struct {
 type Saving struct {
 	Name      string  `json:"Name"`
 	Namespace string  `json:"Namespace"`
-	Seconds   float64 `json:"Seconds"`  // how long it existed while SlimFaas was running
+	Seconds   float64 `json:"Seconds"`  // how long the function existed while SlimFaas was running
 	Asleep    float64 `json:"Asleep"`   // the fraction of that time spent asleep, from 0 to 1
-	Replicas  float64 `json:"Replicas"` // on average
+	Replicas  float64 `json:"Replicas"` // the mean number of replicas over that time
 	// ReplicasAtStart is the baseline: the number of replicas assumed to run all the time without SlimFaas.
 	ReplicasAtStart int64 `json:"ReplicasAtStart"`
 	// ReplicaMemory (in bytes) and ReplicaCores are the resources of one replica. They are 0 for a group of

@@ -36,17 +36,17 @@ func TestOutboxReportsEachMinuteRetriesAndSkipsEmptyReports(t *testing.T) {
 		}, idleBus{}, slog.New(slog.DiscardHandler))
 		ctx, stop := context.WithCancel(t.Context())
 		go o.Run(ctx, func(time.Time, bool) {})
-		addAndWait := func(entries int, wait time.Duration) {
-			for range entries {
+		addEntriesAndWait := func(entryCount int, wait time.Duration) {
+			for range entryCount {
 				o.Add(time.Now(), &wire.StatsEntry{Function: "f"})
 			}
 			<-time.After(wait)
 		}
-		addAndWait(100, time.Hour+time.Second)
+		addEntriesAndWait(100, time.Hour+time.Second)
 		failNext.Store(true)
-		addAndWait(2, time.Minute)
-		addAndWait(3, time.Minute)
-		addAndWait(4, time.Second)
+		addEntriesAndWait(2, time.Minute)
+		addEntriesAndWait(3, time.Minute)
+		addEntriesAndWait(4, time.Second)
 		stop()
 		synctest.Wait()
 		want := []string{
@@ -60,6 +60,7 @@ func TestOutboxReportsEachMinuteRetriesAndSkipsEmptyReports(t *testing.T) {
 }
 
 func TestOutboxBufferIsBounded(t *testing.T) {
+	// The outbox never runs, so it needs no submit function and no logger.
 	o := NewOutbox(nil, idleBus{}, nil)
 	for range 2*maxEntries - 1 {
 		o.Add(time.Now(), &wire.StatsEntry{Function: "a-function-with-a-name"})
@@ -73,15 +74,15 @@ func TestOutboxBufferIsBounded(t *testing.T) {
 }
 
 func TestFormatting(t *testing.T) {
-	for _, c := range [][2]string{
+	for _, gotAndWant := range [][2]string{
 		{FormatBytes(3_140_000_000), "3.1 GB"}, {FormatBytes(999_700_000), "1 GB"}, {FormatBytes(-204_000_000), "-204 MB"},
 		{FormatNumber(-0.001), "0"}, {FormatNumber(0.024), "0.02"}, {FormatPercent(0.998), "99 %"},
 		{FormatPercent(1), "100 %"},
 		{Period{Now: 3_592_000}.Describe(), "the last hour"}, {Period{Now: 604_300_000}.Describe(), "the last week"},
 		{Period{Now: 400_000, Since: 100_000}.Describe(), "the last 5 minutes"},
 	} {
-		if c[0] != c[1] {
-			t.Errorf("%q, want %q", c[0], c[1])
+		if gotAndWant[0] != gotAndWant[1] {
+			t.Errorf("%q, want %q", gotAndWant[0], gotAndWant[1])
 		}
 	}
 }

@@ -30,7 +30,7 @@ const (
 // starts with linePrefix, such as `json GET /cluster`. In a field's path, [] stands for an array element and
 // {} for a map value.
 func DescribeJSON(linePrefix string, value any) []string {
-	w := walker{prefix: linePrefix}
+	w := walker{linePrefix: linePrefix}
 	t := reflect.TypeOf(value)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -41,26 +41,29 @@ func DescribeJSON(linePrefix string, value any) []string {
 
 // walker collects the lines for a type by reflection.
 type walker struct {
-	prefix   string
-	lines    []string
-	visiting []reflect.Type // the enclosing struct types, to stop at recursive types
+	linePrefix string
+	lines      []string
+	visiting   []reflect.Type // the enclosing struct types, to stop at recursive types
 }
 
-// addField adds the line for one field, and the lines for everything nested in it.
-func (w *walker) addField(path string, t reflect.Type, suffix string) {
+// addField adds the line for one field, and the lines for everything nested in it. optionalSuffix is
+// OptionalSuffix if the field may be omitted, and otherwise empty.
+func (w *walker) addField(path string, t reflect.Type, optionalSuffix string) {
 	nullSuffix := ""
 	for t.Kind() == reflect.Pointer {
 		t, nullSuffix = t.Elem(), NullableSuffix
 	}
-	w.lines = append(w.lines, w.prefix+" "+path+" | "+typeName(t)+nullSuffix+suffix)
+	w.lines = append(w.lines, w.linePrefix+" "+path+" | "+jsonTypeName(t)+nullSuffix+optionalSuffix)
 	w.walkChildren(path, t)
 }
 
+// walkChildren adds the lines for what t contains: the elements of an array or map, or the fields of a
+// struct.
 func (w *walker) walkChildren(path string, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	switch typeName(t) {
+	switch jsonTypeName(t) {
 	case Array:
 		w.walkElement(path+"[]", t.Elem())
 	case Object:
@@ -83,13 +86,14 @@ func (w *walker) walkElement(path string, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	if typeName(t) != Object || t.Kind() == reflect.Map {
+	if jsonTypeName(t) != Object || t.Kind() == reflect.Map {
 		w.addField(path, t, "")
 		return
 	}
 	w.walkChildren(path, t)
 }
 
+// walkFields adds the lines for the fields of the struct t, including those of embedded structs.
 func (w *walker) walkFields(path string, t reflect.Type) {
 	if path != "" {
 		path += "."
@@ -110,20 +114,20 @@ func (w *walker) walkFields(path string, t reflect.Type) {
 			if tag != "" {
 				name = tag
 			}
-			suffix := ""
+			optionalSuffix := ""
 			if strings.Contains(options, "omit") {
-				suffix = OptionalSuffix
+				optionalSuffix = OptionalSuffix
 				if f.Type.Kind() == reflect.Pointer { // nil is omitted rather than written as null
 					f.Type = f.Type.Elem()
 				}
 			}
-			w.addField(path+name, f.Type, suffix)
+			w.addField(path+name, f.Type, optionalSuffix)
 		}
 	}
 }
 
-// typeName returns the name of the JSON type that t is encoded as.
-func typeName(t reflect.Type) string {
+// jsonTypeName returns the name of the JSON type that t is encoded as.
+func jsonTypeName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[json.RawMessage]():
 		return Any

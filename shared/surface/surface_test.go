@@ -18,14 +18,14 @@ type embeddedStruct struct{ Name string }
 
 type response struct {
 	embeddedStruct
-	ID     string `json:"id"`
-	Since  *time.Time
-	Left   *bool `json:"left,omitempty"`
-	Inner  []nestedStruct
-	Labels map[string]string
-	Raw    json.RawMessage
-	Hidden int `json:"-"`
-	secret int
+	ID           string `json:"id"`
+	Since        *time.Time
+	OptionalFlag *bool `json:"left,omitempty"`
+	Inner        []nestedStruct
+	Labels       map[string]string
+	Raw          json.RawMessage
+	Hidden       int `json:"-"`
+	secret       int
 }
 
 func TestJSONListsFieldsAsEncoded(t *testing.T) {

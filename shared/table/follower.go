@@ -23,7 +23,7 @@ const (
 	// digestTTL is how long the leader's last digest is trusted. After that, there is no leader or the bus is
 	// down.
 	digestTTL = 3 * wire.DigestInterval
-	// pollInterval is how often the table is compared with the last digest, as a safety net.
+	// pollInterval is how often the table is compared with the last digest, even if no message has woken Run.
 	pollInterval = 2 * time.Second
 	// leaderlessPollInterval is the interval of incremental pulls while no digests arrive. A record then
 	// reaches an edge in two pulls (scaler to queue node, queue node to edge), and together they must not
@@ -32,12 +32,12 @@ const (
 	// pullTimeout bounds one pull, including all its pages.
 	pullTimeout = 15 * time.Second
 	// After a pull that failed or left a mismatch, the delay doubles from minBackoff to maxBackoff. Nothing
-	// can be served before the first sync, so until then the first maxFastRetries delays are capped at
-	// maxUnsyncedBackoff.
-	minBackoff         = 50 * time.Millisecond
-	maxUnsyncedBackoff = 200 * time.Millisecond
-	maxFastRetries     = 50
-	maxBackoff         = time.Second
+	// can be served before the first sync, so until then the first maxFastUnsyncedRetries delays are capped
+	// at maxUnsyncedBackoff.
+	minBackoff             = 50 * time.Millisecond
+	maxUnsyncedBackoff     = 200 * time.Millisecond
+	maxFastUnsyncedRetries = 50
+	maxBackoff             = time.Second
 )
 
 // Bus is the part of the NATS client (*nc.Bus) that a Follower uses.
@@ -138,7 +138,7 @@ func (f *Follower) requestPull() {
 // syncOnce pulls if necessary, and returns the delay until it should run again.
 func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 	leaderDigest, pullIsForced := f.Leader(), f.forcePull.Swap(false)
-	if leaderDigest != nil && f.confirmIfMatches(leaderDigest) && (!pullIsForced || !f.Table.Synced()) {
+	if leaderDigest != nil && f.matchesAndConfirmVersion(leaderDigest) && (!pullIsForced || !f.Table.Synced()) {
 		// The table already matches the leader's, so even the initial forced pull is skipped: at cluster
 		// startup, records arrive on the bus before any source can serve a pull.
 		f.markSynced(leaderDigest)
@@ -149,7 +149,7 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 	if f.failureCount > 0 || !f.Table.Synced() { // after a failure, and before the first sync, pull all records
 		sinceVersion = nil
 	}
-	digest, err := f.pullAndApply(ctx, sinceVersion, leaderDigest)
+	sourceDigest, err := f.pullAndApply(ctx, sinceVersion, leaderDigest)
 	switch {
 	case ctx.Err() != nil:
 		return 0
@@ -157,18 +157,18 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 		f.forcePull.Store(true)
 		return f.backoffAfterFailure("pulling the function table", "err", err)
 	}
-	f.markSynced(digest)
+	f.markSynced(sourceDigest)
 	if latestDigest := f.Leader(); latestDigest != nil {
 		leaderDigest = latestDigest
 	}
 	switch {
-	case leaderDigest != nil && !f.confirmIfMatches(leaderDigest):
+	case leaderDigest != nil && !f.matchesAndConfirmVersion(leaderDigest):
 		return f.backoffAfterFailure("the function table still differs from the leader's",
 			"count", leaderDigest.GetCount(), "epoch", leaderDigest.GetVersion().GetEpoch())
-	case leaderDigest == nil && !f.confirmIfMatches(digest) &&
-		compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
+	case leaderDigest == nil && !f.matchesAndConfirmVersion(sourceDigest) &&
+		compareVersions(sourceDigest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
 		return f.backoffAfterFailure("the function table still differs from its source",
-			"count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
+			"count", sourceDigest.GetCount(), "epoch", sourceDigest.GetVersion().GetEpoch())
 	}
 	f.failureCount = 0
 	if leaderDigest == nil {
@@ -186,8 +186,8 @@ func (f *Follower) markSynced(digest *wire.TableDigest) {
 	}
 }
 
-// confirmIfMatches reports whether the table matches d. If so, later incremental pulls start from d's version.
-func (f *Follower) confirmIfMatches(d *wire.TableDigest) bool {
+// matchesAndConfirmVersion reports whether the table matches d. If so, later incremental pulls start from d's version.
+func (f *Follower) matchesAndConfirmVersion(d *wire.TableDigest) bool {
 	if !f.Table.Matches(d) {
 		return false
 	}
@@ -204,7 +204,7 @@ func (f *Follower) backoffAfterFailure(message string, attributes ...any) time.D
 		f.Log.Warn(message, attributes...) //nolint:sloglint // the message is one of three constants in syncOnce
 	}
 	maxDelay := maxBackoff
-	if !f.Table.Synced() && f.failureCount < maxFastRetries {
+	if !f.Table.Synced() && f.failureCount < maxFastUnsyncedRetries {
 		maxDelay = maxUnsyncedBackoff
 	}
 	delay := min(minBackoff<<min(f.failureCount, 10), maxDelay)
@@ -212,10 +212,11 @@ func (f *Follower) backoffAfterFailure(message string, attributes ...any) time.D
 	return delay
 }
 
-// pullAndApply pulls and applies each page as it arrives. After a full pull, it also removes the functions
-// that the source did not list, but only if the source is authoritative: it is the leader, it has caught up
-// with the leader's digest, or no leader is known. A queue node that lags behind may have missed a record
-// that this table has.
+// pullAndApply pulls the records newer than since, or all if it is nil, applies each page as it arrives, and
+// returns the source's digest. After a full pull, it also removes the functions that the source did not list,
+// but only if the source is authoritative: it is the leader, it has caught up with the leader's digest, or no
+// leader is known (leaderDigest is nil). A queue node that lags behind may have missed a record that this
+// table has.
 func (f *Follower) pullAndApply(
 	ctx context.Context, since *wire.Version, leaderDigest *wire.TableDigest,
 ) (*wire.TableDigest, error) {
@@ -242,6 +243,7 @@ func (f *Follower) pullAndApply(
 		return nil, errors.New("the source sent nothing")
 	}
 	if isFullPull {
+		// Only the leader's own digest has its Leader field set.
 		sourceIsAuthoritative := digest.GetLeader() != "" || leaderDigest == nil ||
 			digest.GetVersion().GetEpoch() == leaderDigest.GetVersion().GetEpoch() &&
 				digest.GetCount() == leaderDigest.GetCount() &&
@@ -272,6 +274,8 @@ func (f *Follower) onRecord(msg []byte, _ string) {
 	}
 }
 
+// onDigest stores a digest that the leader published, unless it is outdated. It wakes Run if the table
+// differs from the digest or is not synced yet.
 func (f *Follower) onDigest(msg []byte, _ string) {
 	var d wire.TableDigest
 	if err := proto.Unmarshal(msg, &d); err != nil {

@@ -17,15 +17,15 @@ import (
 
 // fakeBus delivers messages synchronously, and drops them while it is disconnected.
 type fakeBus struct {
-	mu           sync.Mutex
-	disconnected bool
-	handlers     map[string]func([]byte, string)
-	hooks        map[int]func()
-	replies      []proto.Message
+	mu             sync.Mutex
+	disconnected   bool
+	handlers       map[string]func([]byte, string)
+	reconnectHooks map[int]func()
+	replies        []proto.Message
 }
 
 func newFakeBus() *fakeBus {
-	return &fakeBus{handlers: map[string]func([]byte, string){}, hooks: map[int]func(){}}
+	return &fakeBus{handlers: map[string]func([]byte, string){}, reconnectHooks: map[int]func(){}}
 }
 
 func (b *fakeBus) Subscribe(subject string, handle func([]byte, string)) (func(), error) {
@@ -54,16 +54,16 @@ func (b *fakeBus) Flush(context.Context) error {
 func (b *fakeBus) OnReconnect(f func()) func() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n := len(b.hooks)
-	b.hooks[n] = f
+	n := len(b.reconnectHooks)
+	b.reconnectHooks[n] = f
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		delete(b.hooks, n)
+		delete(b.reconnectHooks, n)
 	}
 }
 
-func (b *fakeBus) send(subject string, m proto.Message) {
+func (b *fakeBus) publish(subject string, m proto.Message) {
 	b.mu.Lock()
 	handle := b.handlers[subject]
 	b.mu.Unlock()
@@ -76,7 +76,7 @@ func (b *fakeBus) reconnect() {
 	b.disconnected = false
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, f := range b.hooks {
+	for _, f := range b.reconnectHooks {
 		f()
 	}
 }
@@ -89,12 +89,13 @@ type followerFixture struct {
 	leaderTable   *Table // the leading scaler's table
 	followerTable *Table
 	follower      *Follower
-	epoch         uint64
-	seq           uint64
+	// epoch and seq are the version of the leader's most recent record.
+	epoch uint64
+	seq   uint64
 
-	mu     sync.Mutex      // guards the fields below
-	source *Table          // the table that pulls read; nil makes them fail
-	pulls  []*wire.Version // the since argument of each pull
+	mu                sync.Mutex      // guards the fields below
+	source            *Table          // the table that pulls read; nil makes them fail
+	pullSinceVersions []*wire.Version // the since argument of each pull
 }
 
 func (f *followerFixture) setSource(source *Table) {
@@ -107,8 +108,8 @@ func (f *followerFixture) setSource(source *Table) {
 func (f *followerFixture) takePulls() []*wire.Version {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	defer func() { f.pulls = nil }()
-	return f.pulls
+	defer func() { f.pullSinceVersions = nil }()
+	return f.pullSinceVersions
 }
 
 // withFollower runs f in a synctest bubble, with a follower that has finished its first pull.
@@ -130,7 +131,7 @@ func withFollower(t *testing.T, f func(b *followerFixture)) {
 		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
-		if len(b.bus.handlers) != 0 || len(b.bus.hooks) != 0 {
+		if len(b.bus.handlers) != 0 || len(b.bus.reconnectHooks) != 0 {
 			t.Error("the bus still calls a follower that has ended")
 		}
 	})
@@ -139,7 +140,7 @@ func withFollower(t *testing.T, f func(b *followerFixture)) {
 func (f *followerFixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		f.mu.Lock()
-		f.pulls = append(f.pulls, since)
+		f.pullSinceVersions = append(f.pullSinceVersions, since)
 		source := f.source
 		f.mu.Unlock()
 		if source == nil {
@@ -159,14 +160,15 @@ func (f *followerFixture) pull(_ context.Context, since *wire.Version) iter.Seq2
 	}
 }
 
-// changeRecord changes the leader's table, and publishes the record unless lost is set.
-func (f *followerFixture) changeRecord(name string, deleted, lost bool) {
+// changeRecord gives the named function a new record in the leader's table, which is a deletion if deleted is
+// set. It publishes the record unless lostOnBus is set.
+func (f *followerFixture) changeRecord(name string, deleted, lostOnBus bool) {
 	f.seq++
 	r := newRecord(name, f.epoch, f.seq)
 	r.Deleted = deleted
 	f.leaderTable.Apply(r)
-	if !lost {
-		f.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: r})
+	if !lostOnBus {
+		f.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Record: r})
 	}
 }
 
@@ -175,12 +177,13 @@ func (f *followerFixture) advanceWithDigests(seconds int) {
 	for range seconds {
 		d := f.leaderTable.Digest()
 		d.Leader = "scaler-0"
-		f.bus.send(wire.SubjectDigest, d)
+		f.bus.publish(wire.SubjectDigest, d)
 		time.Sleep(wire.DigestInterval) // fake time
 		synctest.Wait()
 	}
 }
 
+// expectInSync checks that the follower's table equals the leader's.
 func (f *followerFixture) expectInSync(description string) {
 	f.Helper()
 	if !proto.Equal(f.leaderTable.Digest(), f.followerTable.Digest()) {
@@ -188,6 +191,7 @@ func (f *followerFixture) expectInSync(description string) {
 	}
 }
 
+// expectPulls checks that there were n pulls since the recorded pulls were last cleared, and clears them.
 func (f *followerFixture) expectPulls(n int, description string) {
 	f.Helper()
 	if pulls := f.takePulls(); len(pulls) != n {
@@ -217,6 +221,7 @@ func TestALostRecordIsPulledAfterTheNextDigest(t *testing.T) {
 		b.changeRecord("a", false, false)
 		b.advanceWithDigests(3)
 		b.takePulls()
+		// The record "b" is lost on the bus.
 		b.changeRecord("b", false, true)
 		b.changeRecord("c", false, false) // its higher version must not hide that the record "b" is missing
 		b.advanceWithDigests(1)
@@ -224,6 +229,7 @@ func TestALostRecordIsPulledAfterTheNextDigest(t *testing.T) {
 		if pulls := b.takePulls(); len(pulls) != 1 || pulls[0].GetSeq() != 1 {
 			t.Errorf("pulls since %v, want one since what was confirmed last", pulls)
 		}
+		// The deletion of "a" is lost on the bus.
 		b.changeRecord("a", true, true)
 		b.advanceWithDigests(1)
 		b.expectInSync("after a lost deletion")
@@ -235,12 +241,13 @@ func TestRecordArrivingJustAfterDigestNeedsNoPull(t *testing.T) {
 	withFollower(t, func(b *followerFixture) {
 		b.advanceWithDigests(1)
 		b.takePulls()
+		// The record is not published yet, so the digest overtakes it.
 		b.changeRecord("a", false, true)
 		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
-		b.bus.send(wire.SubjectDigest, d)
+		b.bus.publish(wire.SubjectDigest, d)
 		time.Sleep(pullDelay / 2)
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("a", 1, 1)})
+		b.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("a", 1, 1)})
 		b.advanceWithDigests(1)
 		b.expectInSync("after both")
 		b.expectPulls(0, "in the wrong order")
@@ -249,12 +256,13 @@ func TestRecordArrivingJustAfterDigestNeedsNoPull(t *testing.T) {
 
 func TestALargeRecordIsPulledAtOnce(t *testing.T) {
 	withFollower(t, func(b *followerFixture) {
+		// Only the record's version is announced, as for a record that is too large for the bus.
 		b.changeRecord("a", false, true)
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
+		b.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
 		synctest.Wait()
 		b.expectInSync("at once")
 		b.takePulls()
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
+		b.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
 		synctest.Wait()
 		b.expectPulls(0, "announced again")
 	})
@@ -262,6 +270,7 @@ func TestALargeRecordIsPulledAtOnce(t *testing.T) {
 
 func TestReconnectTriggersPull(t *testing.T) {
 	withFollower(t, func(b *followerFixture) {
+		// The record is lost on the bus.
 		b.changeRecord("a", false, true)
 		b.bus.reconnect()
 		synctest.Wait()
@@ -299,10 +308,11 @@ func TestANewLeadersTableReplacesTheOld(t *testing.T) {
 		b.setSource(b.leaderTable)
 		b.epoch, b.seq = 2, 0
 		b.changeRecord("a", false, false)
+		// The record "b" is lost on the bus.
 		b.changeRecord("b", false, true)
 		// Late messages from the old leader.
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("vanished", 1, 99)})
-		b.bus.send(wire.SubjectDigest, &wire.TableDigest{Version: &wire.Version{Epoch: 1, Seq: 99}, Count: 3})
+		b.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("vanished", 1, 99)})
+		b.bus.publish(wire.SubjectDigest, &wire.TableDigest{Version: &wire.Version{Epoch: 1, Seq: 99}, Count: 3})
 		b.advanceWithDigests(2)
 		b.expectInSync("under the new leader")
 		if d := b.follower.Leader(); d.GetVersion().GetEpoch() != 2 {
@@ -316,12 +326,13 @@ func TestASourceThatMissesARecordDoesNotRemoveIt(t *testing.T) {
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, false)
 		b.advanceWithDigests(2)
-		incomplete := New() // the table of a queue node that has missed the record "b"
-		incomplete.MarkSynced()
-		incomplete.Apply(newRecord("a", 1, 1))
-		incomplete.Apply(newRecord("d", 1, 4))
-		b.setSource(incomplete)
+		incompleteTable := New() // the table of a queue node that has missed the record "b"
+		incompleteTable.MarkSynced()
+		incompleteTable.Apply(newRecord("a", 1, 1))
+		incompleteTable.Apply(newRecord("d", 1, 4))
+		b.setSource(incompleteTable)
 		b.seq = 2
+		// The record "c" is lost on the bus, which makes the follower pull.
 		b.changeRecord("c", false, true)
 		b.changeRecord("d", false, false)
 		b.advanceWithDigests(3)
@@ -361,15 +372,16 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		go func() { runErr <- b.follower.Run(ctx) }()
 		synctest.Wait()
 		b.changeRecord("a", false, false)
+		// The record "b" is held back, and published below.
 		b.changeRecord("b", false, true)
 		b.advanceWithDigests(1)
 		if b.followerTable.Synced() {
 			t.Error("synced although a record that the digest counts is missing")
 		}
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("b", 1, 2)})
+		b.bus.publish(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("b", 1, 2)})
 		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
-		b.bus.send(wire.SubjectDigest, d)
+		b.bus.publish(wire.SubjectDigest, d)
 		synctest.Wait()
 		if !b.followerTable.Synced() {
 			time.Sleep(pullDelay)
@@ -403,7 +415,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 		for _, span := range []struct {
 			length             time.Duration
 			minPulls, maxPulls int
-		}{{10 * time.Second, maxFastRetries - 2, maxFastRetries + 2}, {20 * time.Second, 18, 22}} {
+		}{{10 * time.Second, maxFastUnsyncedRetries - 2, maxFastUnsyncedRetries + 2}, {20 * time.Second, 18, 22}} {
 			time.Sleep(span.length)
 			synctest.Wait()
 			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.followerTable.Synced() {
@@ -414,6 +426,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 		if err := b.followerTable.WaitSynced(t.Context()); err != nil {
 			t.Error(err)
 		}
+		// The record is lost on the bus.
 		b.changeRecord("a", false, true)
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
@@ -426,7 +439,8 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 func TestFollowerRepliesToDigestRequest(t *testing.T) {
 	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
-		b.bus.send(wire.SubjectDigestRequest, &wire.TableAsk{Scaler: "scaler-1"})
+		// TableAsk is a new leader's request for the follower's digest.
+		b.bus.publish(wire.SubjectDigestRequest, &wire.TableAsk{Scaler: "scaler-1"})
 		if len(b.bus.replies) != 1 {
 			t.Fatalf("%d answers", len(b.bus.replies))
 		}

@@ -22,16 +22,16 @@ const maxPageBytes = 256 << 10
 func (t *Table) Digest() *wire.TableDigest {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.current.digest()
+	return t.currentFingerprint.digest()
 }
 
 // Matches reports whether d describes the table's current state or a recent one. Recent states count because
 // the table may have changed while the digest was in transit.
 func (t *Table) Matches(d *wire.TableDigest) bool {
-	digestState := fingerprintOf(d)
+	wanted := fingerprintOf(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return digestState == t.current || t.recentFingerprints.contains(digestState)
+	return wanted == t.currentFingerprint || t.recentFingerprints.contains(wanted)
 }
 
 // RecordsSince returns the records newer than version, or all if version is nil, oldest first. It includes
@@ -68,11 +68,11 @@ func (t *Table) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
 		return nil, ErrNotSynced
 	}
 	t.mu.Lock()
-	isFullPull := since == nil || since.Epoch != t.current.epoch
+	isFullPull := since == nil || since.Epoch != t.currentFingerprint.epoch
 	if isFullPull {
 		since = nil
 	}
-	digest, records := t.current.digest(), t.recordsSinceLocked(since)
+	digest, records := t.currentFingerprint.digest(), t.recordsSinceLocked(since)
 	t.mu.Unlock()
 	return func(yield func(*wire.PullResponse) bool) {
 		page, pageBytes := &wire.PullResponse{Digest: digest, Full: isFullPull}, 0

@@ -37,7 +37,7 @@ type Entry struct {
 
 // Table is the function table. It is safe for concurrent use. Create it with New.
 type Table struct {
-	seed             maphash.Seed
+	shardHashSeed    maphash.Seed
 	skipSpecDecoding bool
 	shards           [numShards]atomic.Pointer[map[string]*Entry]
 
@@ -45,7 +45,7 @@ type Table struct {
 	syncedOnce sync.Once
 
 	mu                 sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
-	current            fingerprint
+	currentFingerprint fingerprint
 	recentFingerprints fingerprintHistory
 	deletedAt          map[string]time.Time // when each deletion was applied, on the monotonic clock
 	subscribers        []*func(*Entry)
@@ -57,12 +57,12 @@ type Table struct {
 type fingerprint struct {
 	epoch, seq  uint64 // the highest version
 	recordCount uint64
-	hash        uint64
+	hash        uint64 // the sum of recordHash over all records
 }
 
 // New returns an empty table that has not been synced.
 func New() *Table {
-	return &Table{seed: maphash.MakeSeed(), synced: make(chan struct{}), deletedAt: map[string]time.Time{}}
+	return &Table{shardHashSeed: maphash.MakeSeed(), synced: make(chan struct{}), deletedAt: map[string]time.Time{}}
 }
 
 // NewWithoutSpecs returns an empty table that saves memory by not decoding specifications. It is for a
@@ -74,7 +74,7 @@ func NewWithoutSpecs() *Table {
 }
 
 func (t *Table) shardFor(name string) *atomic.Pointer[map[string]*Entry] {
-	return &t.shards[maphash.String(t.seed, name)%numShards]
+	return &t.shards[maphash.String(t.shardHashSeed, name)%numShards]
 }
 
 // lookup returns the entry for name, even if it is a deletion, or nil.
@@ -156,7 +156,7 @@ func (t *Table) PurgeDeletions(age time.Duration) int {
 		}
 	}
 	if purgedCount > 0 {
-		t.recentFingerprints.add(t.current)
+		t.recentFingerprints.add(t.currentFingerprint)
 	}
 	return purgedCount
 }
@@ -171,13 +171,13 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 		return false
 	}
 	if old != nil {
-		t.current.hash -= recordHash(old.Record)
+		t.currentFingerprint.hash -= recordHash(old.Record)
 	} else {
-		t.current.recordCount++
+		t.currentFingerprint.recordCount++
 	}
-	t.current.hash += recordHash(r)
-	if compareVersions(r.Version, t.current.version()) > 0 {
-		t.current.epoch, t.current.seq = r.Version.Epoch, r.Version.Seq
+	t.currentFingerprint.hash += recordHash(r)
+	if compareVersions(r.Version, t.currentFingerprint.version()) > 0 {
+		t.currentFingerprint.epoch, t.currentFingerprint.seq = r.Version.Epoch, r.Version.Seq
 	}
 	if r.Deleted {
 		t.deletedAt[r.Name] = time.Now()
@@ -189,17 +189,18 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 		e = newEntry(r)
 	}
 	t.setEntryLocked(r.Name, e)
-	t.recentFingerprints.add(t.current)
+	t.recentFingerprints.add(t.currentFingerprint)
 	t.pendingChanges = append(t.pendingChanges, e)
 	return true
 }
 
-// dropUnlistedLocked implements dropUnlisted. It also raises the table's version to upTo, which no record may
-// carry: the other table's newest record may be a deletion that it has since purged. t.mu must be held.
+// dropUnlistedLocked implements dropUnlisted. It also raises the table's version to upTo, even if no record
+// has that version: the other table's newest record may have been a deletion that it has since purged. t.mu
+// must be held.
 func (t *Table) dropUnlistedLocked(listedNames map[string]struct{}, upTo *wire.Version, dropLiveRecords bool) {
 	changed := false
-	if compareVersions(upTo, t.current.version()) > 0 {
-		t.current.epoch, t.current.seq = upTo.GetEpoch(), upTo.GetSeq()
+	if compareVersions(upTo, t.currentFingerprint.version()) > 0 {
+		t.currentFingerprint.epoch, t.currentFingerprint.seq = upTo.GetEpoch(), upTo.GetSeq()
 		changed = true
 	}
 	for i := range t.shards {
@@ -221,14 +222,14 @@ func (t *Table) dropUnlistedLocked(listedNames map[string]struct{}, upTo *wire.V
 		}
 	}
 	if changed {
-		t.recentFingerprints.add(t.current)
+		t.recentFingerprints.add(t.currentFingerprint)
 	}
 }
 
 // removeLocked removes e without lowering the table's version. t.mu must be held.
 func (t *Table) removeLocked(e *Entry) {
-	t.current.hash -= recordHash(e.Record)
-	t.current.recordCount--
+	t.currentFingerprint.hash -= recordHash(e.Record)
+	t.currentFingerprint.recordCount--
 	delete(t.deletedAt, e.Record.Name)
 	t.setEntryLocked(e.Record.Name, nil)
 }

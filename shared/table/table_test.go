@@ -15,6 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// newRecord returns a record with the given version. Its Wanted field, the desired replica count, is set to
+// seq so that a test can tell which version a table holds.
 func newRecord(name string, epoch, seq uint64) *wire.FunctionRecord {
 	return &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: epoch, Seq: seq}, Wanted: int32(seq)}
 }
@@ -36,8 +38,8 @@ func TestTheHigherVersionWins(t *testing.T) {
 	t.Parallel()
 	table := New()
 	for _, step := range []struct {
-		r       *wire.FunctionRecord
-		changed bool
+		r           *wire.FunctionRecord
+		wantChanged bool
 	}{
 		{newRecord("a", 1, 5), true},
 		{newRecord("a", 1, 5), false},
@@ -51,8 +53,8 @@ func TestTheHigherVersionWins(t *testing.T) {
 		{&wire.FunctionRecord{Name: "c"}, false},
 		{nil, false},
 	} {
-		if table.Apply(step.r) != step.changed {
-			t.Errorf("%v: changed is not %v", step.r, step.changed)
+		if table.Apply(step.r) != step.wantChanged {
+			t.Errorf("%v: changed is not %v", step.r, step.wantChanged)
 		}
 	}
 	if got := namesWithVersions(table.All()); !slices.Equal(got, []string{"a@2.1"}) {
@@ -77,12 +79,12 @@ func TestHashMatchesWireDefinition(t *testing.T) {
 	table.Apply(newRecord("a", 1, 2))
 	table.Apply(newRecord("bc", 1, 258))
 	want := uint64(0)
-	for _, identity := range []string{
+	for _, nameAndVersion := range []string{
 		"a\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x00\x02",
 		"bc\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x01\x02",
 	} {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(identity))
+		_, _ = h.Write([]byte(nameAndVersion))
 		want += h.Sum64()
 	}
 	if got := table.Digest().Hash; got != want {
@@ -195,7 +197,7 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 	t.Parallel()
 	table := New()
-	if _, err := table.Pages(nil); err != ErrNotSynced { //nolint:errorlint // returned bare
+	if _, err := table.Pages(nil); err != ErrNotSynced { //nolint:errorlint // Pages does not wrap the error
 		t.Errorf("got %v", err)
 	}
 	table.MarkSynced()
@@ -205,9 +207,9 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 		table.Apply(r)
 	}
 	for _, c := range []struct {
-		since *wire.Version
-		full  bool
-		n     int
+		since           *wire.Version
+		wantFull        bool
+		wantRecordCount int
 	}{
 		{nil, true, 100}, {&wire.Version{Epoch: 2, Seq: 500}, true, 100}, {&wire.Version{Epoch: 3, Seq: 90}, false, 10},
 		{&wire.Version{Epoch: 3, Seq: 100}, false, 0},
@@ -216,19 +218,19 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, count := 0, 0
+		pageCount, recordCount := 0, 0
 		for p := range pages {
 			if proto.Size(p) > maxPageBytes+1<<10 {
 				t.Errorf("a page of %d bytes", proto.Size(p))
 			}
-			if (p.Digest != nil) != (n == 0) || p.Full != (n == 0 && c.full) {
-				t.Errorf("page %d since %v: digest %v, full %v", n, c.since, p.Digest, p.Full)
+			if (p.Digest != nil) != (pageCount == 0) || p.Full != (pageCount == 0 && c.wantFull) {
+				t.Errorf("page %d since %v: digest %v, full %v", pageCount, c.since, p.Digest, p.Full)
 			}
-			n++
-			count += len(p.Records)
+			pageCount++
+			recordCount += len(p.Records)
 		}
-		if count != c.n || n == 0 || (c.n == 100 && n < 4) {
-			t.Errorf("since %v: %d records on %d pages", c.since, count, n)
+		if recordCount != c.wantRecordCount || pageCount == 0 || (c.wantRecordCount == 100 && pageCount < 4) {
+			t.Errorf("since %v: %d records on %d pages", c.since, recordCount, pageCount)
 		}
 	}
 }

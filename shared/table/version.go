@@ -45,18 +45,18 @@ func fingerprintOf(d *wire.TableDigest) fingerprint {
 // arrives. It is therefore compared with recent fingerprints too, so that records applied in the meantime do
 // not look like a mismatch.
 type fingerprintHistory struct {
-	states     [512]fingerprint
-	addedCount int
+	fingerprints [512]fingerprint
+	addedCount   int
 }
 
 func (h *fingerprintHistory) add(s fingerprint) {
-	h.states[h.addedCount%len(h.states)] = s
+	h.fingerprints[h.addedCount%len(h.fingerprints)] = s
 	h.addedCount++
 }
 
 func (h *fingerprintHistory) contains(s fingerprint) bool {
-	for i := range min(h.addedCount, len(h.states)) {
-		if h.states[i] == s {
+	for i := range min(h.addedCount, len(h.fingerprints)) {
+		if h.fingerprints[i] == s {
 			return true
 		}
 	}

@@ -12,11 +12,11 @@ import (
 // port after it was chosen and before the test listens on it.
 const firstPort, portCount = 10000, 9000
 
-// nextPort starts at a hash of the PID, so that concurrent test processes, whose PIDs are close, use distant
-// ports.
-var nextPort atomic.Uint32
+// portCounter selects the next port to try, modulo portCount. It starts at a multiplicative hash of the PID,
+// so that concurrent test processes, whose PIDs are close, use distant ports.
+var portCounter atomic.Uint32
 
-func init() { nextPort.Store(uint32(os.Getpid()) * 2654435761) }
+func init() { portCounter.Store(uint32(os.Getpid()) * 2654435761) }
 
 // FreeAddresses returns n unused loopback addresses. A process gets no address twice until it has used the
 // whole range.
@@ -27,7 +27,7 @@ func FreeAddresses(t testing.TB, n int) []string {
 		if len(addresses) == n {
 			return addresses
 		}
-		port := firstPort + int(nextPort.Add(1)%portCount)
+		port := firstPort + int(portCounter.Add(1)%portCount)
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 		if err != nil {
 			continue

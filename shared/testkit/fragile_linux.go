@@ -47,7 +47,7 @@ func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 	t.Cleanup(d.Recover)
 	d.Recover()
 	// The file system has no journal, because a failed journal write would make it read-only.
-	err = d.run("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", image.Name())
+	err = d.runCommand("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", image.Name())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 // system metadata is not what is being tested.
 func (d *FragileDisk) Fail() {
 	d.t.Helper()
-	_ = d.run("sync", "-f", d.mountPoint) // may report an earlier failure
+	_ = d.runCommand("sync", "-f", d.mountPoint) // may report an earlier failure
 	if err := d.setImmutable(true); err != nil {
 		d.t.Fatal(err)
 	}
@@ -84,14 +84,14 @@ func (d *FragileDisk) DropCache() {
 
 func (d *FragileDisk) mount() {
 	d.t.Helper()
-	if err := d.run("mount", "-o", "loop", d.image.Name(), d.mountPoint); err != nil {
+	if err := d.runCommand("mount", "-o", "loop", d.image.Name(), d.mountPoint); err != nil {
 		skipUnlessCI(d.t, "this machine mounts no loop devices: "+err.Error())
 	}
 }
 
 func (d *FragileDisk) unmount() {
 	d.t.Helper()
-	if err := d.run("umount", d.mountPoint); err != nil {
+	if err := d.runCommand("umount", d.mountPoint); err != nil {
 		d.t.Error(err)
 	}
 }
@@ -105,9 +105,9 @@ func (d *FragileDisk) setImmutable(immutable bool) error {
 	return unix.IoctlSetPointerInt(int(d.image.Fd()), unix.FS_IOC_SETFLAGS, flags)
 }
 
-// run runs a command. It ignores the cancellation of the test's context, because the context is canceled
+// runCommand runs a command. It ignores the cancellation of the test's context, because the context is canceled
 // before the cleanup function runs umount.
-func (d *FragileDisk) run(name string, args ...string) error {
+func (d *FragileDisk) runCommand(name string, args ...string) error {
 	ctx := context.WithoutCancel(d.t.Context())
 	if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %v: %w\n%s", name, args, err, out)

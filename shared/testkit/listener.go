@@ -28,19 +28,20 @@ func FullListener(t testing.TB) (l net.Listener, restoreBacklog func()) {
 		}
 	}
 	setBacklog(0)
-	var fillers []net.Conn
+	var backlogConns []net.Conn
 	t.Cleanup(func() {
 		_ = l.Close()
-		for _, c := range fillers {
+		for _, c := range backlogConns {
 			_ = c.Close()
 		}
 	})
 	for range 8 {
 		c, err := (&net.Dialer{Timeout: 300 * time.Millisecond}).DialContext(t.Context(), "tcp", l.Addr().String())
+		// The dial timed out, so the backlog is full. 128 is a usual backlog length.
 		if err != nil {
 			return l, func() { setBacklog(128) }
 		}
-		fillers = append(fillers, c)
+		backlogConns = append(backlogConns, c)
 	}
 	t.Fatal("the accept backlog did not fill up")
 	return nil, nil

@@ -26,7 +26,8 @@ type Proxy struct {
 	faults   Faults
 }
 
-// Faults describes what happens to each forwarded chunk of bytes. The zero value injects no faults.
+// Faults describes what happens to each chunk, that is, to the bytes of one read. The zero value injects no
+// faults.
 type Faults struct {
 	Delay  time.Duration // before each chunk is passed on, each way
 	Jitter time.Duration // added to or taken from Delay at random
@@ -37,6 +38,7 @@ type Faults struct {
 	DropUp, DropDown bool
 }
 
+// connPair is one proxied connection: the one accepted from the client, and the one dialed to the target.
 type connPair struct {
 	client, server net.Conn
 	clientBytes    int64 // bytes received from the client; used by one goroutine only
@@ -149,6 +151,7 @@ func (c *connPair) reset() {
 	}
 }
 
+// forward connects client to the target, and relays both directions until they end.
 func (p *Proxy) forward(client net.Conn) {
 	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(p.ctx, "tcp", p.target)
 	if err != nil {
@@ -173,11 +176,12 @@ func (p *Proxy) forward(client net.Conn) {
 	p.mu.Unlock()
 }
 
+// relay copies one direction of c from src to dst. fromClient is set if src is the client.
 func (p *Proxy) relay(c *connPair, src, dst net.Conn, fromClient bool) {
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := src.Read(buffer)
-		if n > 0 && !p.writeChunk(c, dst, buffer[:n], fromClient) {
+		if n > 0 && !p.forwardChunk(c, dst, buffer[:n], fromClient) {
 			return
 		}
 		if errors.Is(err, io.EOF) {
@@ -193,9 +197,9 @@ func (p *Proxy) relay(c *connPair, src, dst net.Conn, fromClient bool) {
 	}
 }
 
-// writeChunk forwards one chunk with the current faults applied, and reports whether forwarding should
+// forwardChunk forwards one chunk with the current faults applied, and reports whether forwarding should
 // continue.
-func (p *Proxy) writeChunk(c *connPair, dst net.Conn, chunk []byte, fromClient bool) bool {
+func (p *Proxy) forwardChunk(c *connPair, dst net.Conn, chunk []byte, fromClient bool) bool {
 	p.mu.Lock()
 	faults, resumed := p.faults, p.resumed
 	p.mu.Unlock()

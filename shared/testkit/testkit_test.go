@@ -117,10 +117,12 @@ func TestFaults(t *testing.T) {
 	if err := roundTrip(5 * time.Second); err != nil || time.Since(startedAt) < 30*time.Millisecond {
 		t.Errorf("delayed: %v after %v", err, time.Since(startedAt))
 	}
+	// DropDown discards what the echo server sends to the client.
 	p.SetFaults(Faults{DropDown: true})
 	if err := roundTrip(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("responses dropped: %v", err)
 	}
+	// CutAfter resets the connection after 10 bytes from the client, which is during the second round trip.
 	p.SetFaults(Faults{CutAfter: 10})
 	_, roundTrip = dialProxy(t, p)
 	if err := roundTrip(5 * time.Second); err != nil {

@@ -46,7 +46,8 @@ const (
 // Files holds a program's certificate, key and trusted CAs. The TLS configurations that it returns always use
 // the most recently loaded files. It is safe for concurrent use.
 type Files struct {
-	dir           string
+	dir string
+	// requiredNames are the DNS names that this program's own certificate must have.
 	requiredNames []string
 	log           *slog.Logger
 	current       atomic.Pointer[credentials]
@@ -55,14 +56,14 @@ type Files struct {
 	lastReloadError        string       // the last error logged; empty after a successful reload
 	expiryWarnedFor        *credentials // the credentials whose expiry was already logged
 	lastRejectionLogAt     time.Time
-	unloggedRejectionCount int // since lastRejectionLogAt
+	unloggedRejectionCount int // rejected peers that were not logged since lastRejectionLogAt
 }
 
 // credentials is a validated snapshot of the three files.
 type credentials struct {
 	// fileContents holds CAFile, CertFile and KeyFile, in that order.
 	fileContents [3]string
-	certificate  tls.Certificate // with its Leaf
+	certificate  tls.Certificate // its Leaf field is always set
 	roots        *x509.CertPool
 }
 
@@ -96,8 +97,9 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 	return f, nil
 }
 
-// Reload loads the files if they have changed. After an error, the previous ones stay in use: files are
-// replaced one at a time, and a certificate that does not match its key or its CAs would cut the program off.
+// Reload loads the files if they have changed, and reports whether they replaced earlier ones. After an
+// error, the previous ones stay in use: files are replaced one at a time, and a certificate that does not
+// match its key or its CAs would cut the program off.
 func (f *Files) Reload() (changed bool, err error) {
 	var content [3]string
 	for i, name := range []string{CAFile, CertFile, KeyFile} {
@@ -118,6 +120,8 @@ func (f *Files) Reload() (changed bool, err error) {
 	return previous != nil, nil
 }
 
+// parseCredentials parses the contents of CAFile, CertFile and KeyFile, in that order. The certificate must
+// chain to the CAs for both server and client use, and have all of requiredNames.
 func parseCredentials(content [3]string, requiredNames []string) (*credentials, error) {
 	creds := &credentials{fileContents: content, roots: x509.NewCertPool()}
 	if !creds.roots.AppendCertsFromPEM([]byte(content[0])) {
@@ -197,27 +201,27 @@ func (f *Files) reloadAndLog() {
 // NotAfter returns when the current certificate expires.
 func (f *Files) NotAfter() time.Time { return f.current.Load().certificate.Leaf.NotAfter }
 
-// Server returns a configuration for listeners. A client's certificate must have one of the names, which are
-// fetched for each connection.
-func (f *Files) Server(names func() []string) *tls.Config {
-	return f.newConfig(names, x509.ExtKeyUsageClientAuth)
+// Server returns a configuration for listeners. A client's certificate must have one of the DNS names that
+// allowedNames returns. It is called for each connection.
+func (f *Files) Server(allowedNames func() []string) *tls.Config {
+	return f.newConfig(allowedNames, x509.ExtKeyUsageClientAuth)
 }
 
-// Client returns a configuration for dialing. The server's certificate must have one of the names, regardless
-// of the address dialed.
-func (f *Files) Client(names func() []string) *tls.Config {
-	return f.newConfig(names, x509.ExtKeyUsageServerAuth)
+// Client returns a configuration for dialing. The server's certificate must have one of the DNS names that
+// allowedNames returns, regardless of the address dialed.
+func (f *Files) Client(allowedNames func() []string) *tls.Config {
+	return f.newConfig(allowedNames, x509.ExtKeyUsageServerAuth)
 }
 
 // Mesh returns one configuration that serves as both client and server, for peers that dial one another.
-func (f *Files) Mesh(names func() []string) *tls.Config {
-	return f.newConfig(names, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+func (f *Files) Mesh(allowedNames func() []string) *tls.Config {
+	return f.newConfig(allowedNames, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
 
 // Names adapts a fixed list of names for Server, Client and Mesh.
 func Names(names ...string) func() []string { return func() []string { return names } }
 
-func (f *Files) newConfig(names func() []string, usages ...x509.ExtKeyUsage) *tls.Config {
+func (f *Files) newConfig(allowedNames func() []string, usages ...x509.ExtKeyUsage) *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS13,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &f.current.Load().certificate, nil },
@@ -228,7 +232,7 @@ func (f *Files) newConfig(names func() []string, usages ...x509.ExtKeyUsage) *tl
 		// it on both sides and for every connection, with the current pool and the expected names.
 		InsecureSkipVerify:     true,
 		ClientAuth:             tls.RequireAnyClientCert,
-		VerifyConnection:       func(s tls.ConnectionState) error { return f.verifyPeer(s, names(), usages) },
+		VerifyConnection:       func(s tls.ConnectionState) error { return f.verifyPeer(s, allowedNames(), usages) },
 		SessionTicketsDisabled: true,
 		// Go starts a connection with small TLS records so that browsers get a first byte sooner. Between our
 		// programs they would only add writes.
@@ -237,15 +241,15 @@ func (f *Files) newConfig(names func() []string, usages ...x509.ExtKeyUsage) *tl
 }
 
 // verifyPeer returns an error unless the peer's certificate chains to a currently trusted CA and has one of
-// names.
-func (f *Files) verifyPeer(s tls.ConnectionState, names []string, usages []x509.ExtKeyUsage) error {
+// allowedNames.
+func (f *Files) verifyPeer(s tls.ConnectionState, allowedNames []string, usages []x509.ExtKeyUsage) error {
 	if len(s.PeerCertificates) == 0 {
 		return errors.New("the peer shows no certificate")
 	}
 	leaf := s.PeerCertificates[0]
 	err := verifyChain(s.PeerCertificates, f.current.Load().roots, usages...)
-	if err == nil && !hasAnyName(leaf, names) {
-		err = fmt.Errorf("its certificate carries the DNS names %q, expected one of %q", leaf.DNSNames, names)
+	if err == nil && !hasAnyName(leaf, allowedNames) {
+		err = fmt.Errorf("its certificate carries the DNS names %q, expected one of %q", leaf.DNSNames, allowedNames)
 	}
 	if err != nil {
 		err = fmt.Errorf("refusing a peer: %w", err)

@@ -33,10 +33,10 @@ func newAuthority(t *testing.T) *Authority {
 }
 
 // openNewFiles issues a certificate into a new directory, and opens it.
-func openNewFiles(t *testing.T, a *Authority, names ...string) (*Files, string) {
+func openNewFiles(t *testing.T, ca *Authority, names ...string) (*Files, string) {
 	t.Helper()
 	dir := t.TempDir()
-	issueCertFiles(t, a, dir, nil, names...)
+	issueCertFiles(t, ca, dir, nil, names...)
 	f, err := Open(dir, discardLog, names...)
 	if err != nil || f == nil {
 		t.Fatal(f, err)
@@ -96,9 +96,9 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 	untrusted, _ := openNewFiles(t, foreignCA, "edge")
 	server := queue.Server(Names("edge", "scaler"))
 	for _, c := range []struct {
-		name                 string
-		client               *tls.Config
-		serverErr, clientErr string // substring of each side's error; empty means success
+		name                         string
+		client                       *tls.Config
+		wantServerErr, wantClientErr string // substring of each side's error; empty means success
 	}{
 		{"an edge", edge.Client(Names("queue")), "", ""},
 		{"an edge that expects this node's name", edge.Client(Names("queue-0")), "", ""},
@@ -119,7 +119,7 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 			name string
 			err  error
 			want string
-		}{{"server", serverErr, c.serverErr}, {"client", clientErr, c.clientErr}} {
+		}{{"server", serverErr, c.wantServerErr}, {"client", clientErr, c.wantClientErr}} {
 			if (side.err == nil) != (side.want == "") || side.err != nil && !strings.Contains(side.err.Error(), side.want) {
 				t.Errorf("%s: the %s says %v, expected %q", c.name, side.name, side.err, side.want)
 			}
@@ -127,6 +127,7 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 	}
 }
 
+// clientWithoutVerification returns a configuration that presents f's certificate and accepts any server.
 func clientWithoutVerification(f *Files) *tls.Config {
 	c := f.Client(Names())
 	c.VerifyConnection = nil
@@ -135,9 +136,9 @@ func clientWithoutVerification(f *Files) *tls.Config {
 
 func TestExpiredPeersAreRefused(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
-	queue, _ := openNewFiles(t, a, "queue")
-	cert, key, err := a.Issue(time.Now().Add(-time.Minute), "edge")
+	ca := newAuthority(t)
+	queue, _ := openNewFiles(t, ca, "queue")
+	cert, key, err := ca.Issue(time.Now().Add(-time.Minute), "edge")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,42 +202,42 @@ func TestCARotationAppliesToNewConnections(t *testing.T) {
 
 func TestInvalidFilesKeepPreviousCredentials(t *testing.T) {
 	t.Parallel()
-	a, other := newAuthority(t), newAuthority(t)
-	for what, c := range map[string]struct {
+	ca, otherCA := newAuthority(t), newAuthority(t)
+	for name, c := range map[string]struct {
 		corrupt func(dir string) error
 		wantErr string
 	}{
 		"a key of another certificate": {func(dir string) error {
-			_, key, err := a.Issue(time.Now().Add(time.Hour), "edge")
+			_, key, err := ca.Issue(time.Now().Add(time.Hour), "edge")
 			return errors.Join(err, atomicfile.Write(filepath.Join(dir, KeyFile), key))
 		}, "private key does not match"},
 		"a CA that did not issue the certificate": {func(dir string) error {
-			return atomicfile.Write(filepath.Join(dir, CAFile), other.PEM())
+			return atomicfile.Write(filepath.Join(dir, CAFile), otherCA.PEM())
 		}, "unknown authority"},
 		"a certificate for another program": {func(dir string) error {
-			return a.Write(dir, nil, time.Now().Add(time.Hour), "scaler")
+			return ca.Write(dir, nil, time.Now().Add(time.Hour), "scaler")
 		}, `needs "edge"`},
 		"an expired certificate": {func(dir string) error {
-			return a.Write(dir, nil, time.Now().Add(-time.Minute), "edge")
+			return ca.Write(dir, nil, time.Now().Add(-time.Minute), "edge")
 		}, "expired"},
 		"a file that is gone": {func(dir string) error { return os.Remove(filepath.Join(dir, KeyFile)) }, "no such file"},
 		"no PEM": {func(dir string) error {
 			return atomicfile.Write(filepath.Join(dir, CAFile), []byte("x"))
 		}, "no certificate in PEM"},
 	} {
-		f, dir := openNewFiles(t, a, "edge")
+		f, dir := openNewFiles(t, ca, "edge")
 		before := f.current.Load()
 		if err := c.corrupt(dir); err != nil {
 			t.Fatal(err)
 		}
 		if changed, err := f.Reload(); changed || err == nil || !strings.Contains(err.Error(), c.wantErr) {
-			t.Errorf("%s: %v, %v; expected %q", what, changed, err, c.wantErr)
+			t.Errorf("%s: %v, %v; expected %q", name, changed, err, c.wantErr)
 		}
 		if f.current.Load() != before {
-			t.Errorf("%s: the old ones are not in use", what)
+			t.Errorf("%s: the old ones are not in use", name)
 		}
 		if _, err := Open(dir, discardLog, "edge"); err == nil {
-			t.Errorf("%s: Open succeeded", what)
+			t.Errorf("%s: Open succeeded", name)
 		}
 	}
 }
@@ -262,9 +263,9 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 	var log logBuffer
 	synctest.Test(t, func(t *testing.T) {
 		// The synctest clock starts in the year 2000, so the certificates must be issued inside the bubble.
-		a := newAuthority(t)
+		ca := newAuthority(t)
 		dir := t.TempDir()
-		issueCertFiles(t, a, dir, nil, "edge")
+		issueCertFiles(t, ca, dir, nil, "edge")
 		f, err := Open(dir, slog.New(slog.NewTextHandler(&log, nil)), "edge")
 		if err != nil {
 			t.Fatal(err)
@@ -282,12 +283,13 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 		if got := strings.Count(log.String(), "cannot be used"); got != 1 {
 			t.Errorf("logged %d times:\n%s", got, &log)
 		}
-		issueCertFiles(t, a, dir, nil, "edge")
+		issueCertFiles(t, ca, dir, nil, "edge")
 		time.Sleep(reloadInterval)
 		synctest.Wait()
 		if !strings.Contains(log.String(), "new certificates are in use") || !f.NotAfter().After(before) {
 			t.Errorf("until %v, before %v:\n%s", f.NotAfter(), before, &log)
 		}
+		// Less than a tenth of the certificate's one-hour validity then remains.
 		time.Sleep(57 * time.Minute)
 		synctest.Wait()
 		if got := strings.Count(log.String(), "expires soon"); got != 1 {
@@ -319,16 +321,16 @@ func (l *logBuffer) String() string {
 
 func TestAuthoritySaveAndLoad(t *testing.T) {
 	t.Parallel()
-	a, dir := newAuthority(t), t.TempDir()
+	savedCA, dir := newAuthority(t), t.TempDir()
 	certFile, keyFile := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key")
-	if err := a.Save(certFile, keyFile); err != nil {
+	if err := savedCA.Save(certFile, keyFile); err != nil {
 		t.Fatal(err)
 	}
-	b, err := LoadAuthority(certFile, keyFile)
-	if err != nil || !bytes.Equal(a.PEM(), b.PEM()) || !a.NotAfter().Equal(b.NotAfter()) {
-		t.Fatal(b, err)
+	loadedCA, err := LoadAuthority(certFile, keyFile)
+	if err != nil || !bytes.Equal(savedCA.PEM(), loadedCA.PEM()) || !savedCA.NotAfter().Equal(loadedCA.NotAfter()) {
+		t.Fatal(loadedCA, err)
 	}
-	cert, key, err := b.Issue(time.Now().Add(time.Hour), "edge")
+	cert, key, err := loadedCA.Issue(time.Now().Add(time.Hour), "edge")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -337,7 +339,7 @@ func TestAuthoritySaveAndLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	roots.AddCert(a.certificate)
+	roots.AddCert(savedCA.certificate)
 	if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: "edge"}); err != nil {
 		t.Error(err)
 	}

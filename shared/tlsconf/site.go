@@ -94,7 +94,8 @@ func (s *PublicCertificate) Run(ctx context.Context) error {
 	return nil
 }
 
-// warnIfExpiring logs a warning if the certificate is about to expire.
+// warnIfExpiring logs a warning if less than 1/expiryWarningDivisor of the certificate's validity period
+// remains.
 func (s *PublicCertificate) warnIfExpiring() {
 	leaf := s.current.Load().certificate.Leaf
 	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(

@@ -15,10 +15,10 @@ var durationUnits = map[string]string{
 }
 
 // Duration parses a duration as a user typed it, such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare
-// number is multiplied by unit. If unit is 0, the only valid bare number is 0.
-func Duration(text string, unit time.Duration) (time.Duration, bool) {
+// number is multiplied by bareNumberUnit. If that is 0, the only valid bare number is 0.
+func Duration(text string, bareNumberUnit time.Duration) (time.Duration, bool) {
 	text = strings.ToLower(Unquote(text))
-	if d, err := time.ParseDuration(text); err == nil && (text != "0" || unit == 0) {
+	if d, err := time.ParseDuration(text); err == nil && (text != "0" || bareNumberUnit == 0) {
 		return d, true
 	}
 	if clockParts := strings.Split(text, ":"); len(clockParts) == 3 {
@@ -36,13 +36,13 @@ func Duration(text string, unit time.Duration) (time.Duration, bool) {
 	}
 	unitName := strings.TrimSpace(text[numberEnd:])
 	if unitLength, known := durationUnits[unitName]; known && unitName != "" {
-		unit, _ = time.ParseDuration(unitLength)
+		bareNumberUnit, _ = time.ParseDuration(unitLength)
 	} else if d, err := time.ParseDuration("1" + unitName); unitName != "" && err == nil {
-		unit = d
-	} else if unitName != "" || unit == 0 {
+		bareNumberUnit = d
+	} else if unitName != "" || bareNumberUnit == 0 {
 		return 0, false
 	}
-	if d := number * float64(unit); d < math.MaxInt64 {
+	if d := number * float64(bareNumberUnit); d < math.MaxInt64 {
 		return time.Duration(math.Round(d)), true
 	}
 	return 0, false

@@ -39,8 +39,8 @@ func Unquote(text string) string {
 // SplitList splits text into items, cleans each with Unquote, and drops empty ones. Items are separated by
 // commas, line breaks or semicolons; a JSON array of strings is also accepted.
 //
-// If isSingleItem is not nil and returns true for a string with a semicolon, that string is not split, unless
-// the semicolon is followed by whitespace.
+// isSingleItem lets an item contain a semicolon, as the path /a;v=1 does: a string for which it returns true
+// is split only at semicolons that are followed by whitespace. If it is nil, every semicolon separates items.
 func SplitList(text string, isSingleItem func(item string) bool) []string {
 	text = Unquote(text)
 	if strings.HasPrefix(text, "[") {
@@ -96,10 +96,10 @@ func Bool(text string) (value, ok bool) {
 	return false, false
 }
 
-// EnumIndex returns the index of text in words, ignoring case, or -1.
-func EnumIndex(text string, words ...string) int {
+// EnumIndex returns the index of text in choices, ignoring case, or -1.
+func EnumIndex(text string, choices ...string) int {
 	text = Unquote(text)
-	for i, word := range words {
+	for i, word := range choices {
 		if strings.EqualFold(text, word) {
 			return i
 		}
@@ -107,19 +107,19 @@ func EnumIndex(text string, words ...string) int {
 	return -1
 }
 
-// CutKeyword splits an item such as Private:/admin into a keyword, which it returns as an index into words, and the
-// rest. The separator may also be an equals sign or whitespace, and the keyword may come last
-// (/admin:Private). Without a keyword, it returns -1 and the whole item.
-func CutKeyword(item string, words ...string) (keywordIndex int, rest string) {
+// CutKeyword splits an item such as Private:/admin into a keyword, which it returns as an index into
+// keywords, and the rest. The separator may also be an equals sign or whitespace, and the keyword may come
+// last (/admin:Private). Without a keyword, it returns -1 and the whole item.
+func CutKeyword(item string, keywords ...string) (keywordIndex int, rest string) {
 	item = Unquote(item)
 	if index := strings.IndexAny(item, ":= \t"); index > 0 {
-		keywordIndex = EnumIndex(item[:index], words...)
+		keywordIndex = EnumIndex(item[:index], keywords...)
 		if keywordIndex >= 0 {
 			return keywordIndex, Unquote(strings.TrimLeft(item[index:], ":= \t"))
 		}
 	}
 	if index := strings.LastIndexAny(item, ": \t"); index > 0 {
-		keywordIndex = EnumIndex(item[index+1:], words...)
+		keywordIndex = EnumIndex(item[index+1:], keywords...)
 		if keywordIndex >= 0 {
 			return keywordIndex, Unquote(strings.TrimRight(item[:index], ": \t"))
 		}

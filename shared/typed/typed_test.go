@@ -40,13 +40,13 @@ func TestSplitList(t *testing.T) {
 }
 
 func TestBool(t *testing.T) {
-	for text, want := range map[string][2]bool{
+	for text, wantValueAndOK := range map[string][2]bool{
 		"true": {true, true}, "True": {true, true}, "YES": {true, true}, "on": {true, true}, "1": {true, true},
 		`"true"`: {true, true},
 		"false":  {false, true}, "No": {false, true}, "off": {false, true}, "0": {false, true}, "": {}, "2": {},
 		"enabled!": {},
 	} {
-		if value, ok := Bool(text); value != want[0] || ok != want[1] {
+		if value, ok := Bool(text); value != wantValueAndOK[0] || ok != wantValueAndOK[1] {
 			t.Errorf("Bool(%q) = %t, %t", text, value, ok)
 		}
 	}
@@ -63,8 +63,9 @@ func TestCutKeyword(t *testing.T) {
 		"Privat:/admin": {-1, "Privat:/admin"}, "/v1/items:batch": {-1, "/v1/items:batch"}, "/public": {-1, "/public"},
 		"Private:": {1, ""},
 	} {
-		if word, rest := CutKeyword(item, "Public", "Private"); word != want.keywordIndex || rest != want.rest {
-			t.Errorf("CutKeyword(%q) = %d %q, expected %d %q", item, word, rest, want.keywordIndex, want.rest)
+		if keywordIndex, rest := CutKeyword(item, "Public", "Private"); keywordIndex != want.keywordIndex ||
+			rest != want.rest {
+			t.Errorf("CutKeyword(%q) = %d %q, expected %d %q", item, keywordIndex, rest, want.keywordIndex, want.rest)
 		}
 	}
 }

@@ -14,6 +14,7 @@ func ParseDurationInUnits(text string, unit time.Duration) (int, bool) {
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
 		return int(n), true
 	}
+	// The unit 0 makes Duration reject a bare fraction, such as 1.5.
 	d, ok := Duration(text, 0)
 	n := d / unit
 	if !ok || d%unit != 0 || n < math.MinInt32 || n > math.MaxInt32 {

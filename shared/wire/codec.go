@@ -62,7 +62,7 @@ func (Codec) Unmarshal(data []byte, message any) error {
 	return proto.Unmarshal(data, m)
 }
 
-// OpSize returns the encoded size of op within a batch, in bytes.
+// OpSize returns the encoded size of op within a batch, in bytes, including its one-byte tag and its length.
 func OpSize(op *Op) int {
 	size := opContentSize(op)
 	return 1 + protowire.SizeBytes(size)
@@ -80,6 +80,7 @@ func fastPathAccept(op *Op) *Accept {
 	return nil
 }
 
+// opContentSize returns the encoded size of op without its own tag and length, in bytes.
 func opContentSize(op *Op) int {
 	if a := fastPathAccept(op); a != nil {
 		return 1 + protowire.SizeBytes(acceptSize(a))
@@ -99,6 +100,7 @@ func acceptSize(a *Accept) int {
 		size += 1 + protowire.SizeFixed32()
 	}
 	if n := len(a.GetWorkload()); n > 0 {
+		// Workload is field 16, the first whose tag takes two bytes.
 		size += protowire.SizeTag(16) + protowire.SizeBytes(n)
 	}
 	return size
@@ -120,6 +122,8 @@ func varintFieldSize(v uint64) int {
 	return 1 + protowire.SizeVarint(v)
 }
 
+// appendOps appends the operations of a batch. Field 1 is both SubmitRequest.Ops and, within an Op, the
+// Accept.
 func appendOps(b []byte, ops []*Op) ([]byte, error) {
 	for _, op := range ops {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
@@ -148,43 +152,44 @@ func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 }
 
+// appendAccept appends the fields of a. The numbers are the field numbers of Accept in slimfaas.proto.
 func appendAccept(b []byte, a *Accept) []byte {
-	b = appendBytes(b, 1, a.GetId())
-	b = appendString(b, 2, a.GetFunction())
-	b = appendBytes(b, 3, a.GetPayload())
-	b = appendVarint(b, 4, a.GetSize())
-	b = appendVarint(b, 5, a.GetDelayMs())
-	b = appendVarint(b, 6, a.GetMaxAgeMs())
-	b = appendVarint(b, 7, a.GetKeepResultMs())
-	b = appendString(b, 8, a.GetIdempotencyKey())
-	b = appendBytes(b, 9, a.GetRequestHash())
-	b = appendVarint(b, 10, uint64(a.GetParts()))
-	b = appendVarint(b, 11, a.GetBodySize())
+	b = appendBytesField(b, 1, a.GetId())
+	b = appendStringField(b, 2, a.GetFunction())
+	b = appendBytesField(b, 3, a.GetPayload())
+	b = appendVarintField(b, 4, a.GetSize())
+	b = appendVarintField(b, 5, a.GetDelayMs())
+	b = appendVarintField(b, 6, a.GetMaxAgeMs())
+	b = appendVarintField(b, 7, a.GetKeepResultMs())
+	b = appendStringField(b, 8, a.GetIdempotencyKey())
+	b = appendBytesField(b, 9, a.GetRequestHash())
+	b = appendVarintField(b, 10, uint64(a.GetParts()))
+	b = appendVarintField(b, 11, a.GetBodySize())
 	if a.GetBodySum() != 0 {
 		b = protowire.AppendTag(b, 12, protowire.Fixed32Type)
 		b = protowire.AppendFixed32(b, a.GetBodySum())
 	}
-	b = appendVarint(b, 13, a.GetRunSession())
-	b = appendVarint(b, 14, uint64(a.GetCallerKind()))
-	b = appendBytes(b, 15, a.GetCaller())
-	return appendString(b, 16, a.GetWorkload())
+	b = appendVarintField(b, 13, a.GetRunSession())
+	b = appendVarintField(b, 14, uint64(a.GetCallerKind()))
+	b = appendBytesField(b, 15, a.GetCaller())
+	return appendStringField(b, 16, a.GetWorkload())
 }
 
-func appendBytes(b []byte, number protowire.Number, v []byte) []byte {
+func appendBytesField(b []byte, number protowire.Number, v []byte) []byte {
 	if len(v) == 0 {
 		return b
 	}
 	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), v)
 }
 
-func appendString(b []byte, number protowire.Number, v string) []byte {
+func appendStringField(b []byte, number protowire.Number, v string) []byte {
 	if v == "" {
 		return b
 	}
 	return protowire.AppendString(protowire.AppendTag(b, number, protowire.BytesType), v)
 }
 
-func appendVarint(b []byte, number protowire.Number, v uint64) []byte {
+func appendVarintField(b []byte, number protowire.Number, v uint64) []byte {
 	if v == 0 {
 		return b
 	}
@@ -209,21 +214,21 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 			varintFieldSize(protowire.EncodeBool(r.GetRepeated())) + bytesFieldSize(len(r.GetId())) +
 			varintFieldSize(uint64(r.GetReason()))
 		b = protowire.AppendVarint(b, uint64(size))
-		b = appendVarint(b, 1, uint64(r.GetCode()))
-		b = appendString(b, 2, r.GetDetail())
-		b = appendVarint(b, 3, r.GetIndex())
-		b = appendVarint(b, 4, protowire.EncodeBool(r.GetRepeated()))
-		b = appendBytes(b, 5, r.GetId())
-		b = appendVarint(b, 15, uint64(r.GetReason()))
+		b = appendVarintField(b, 1, uint64(r.GetCode()))
+		b = appendStringField(b, 2, r.GetDetail())
+		b = appendVarintField(b, 3, r.GetIndex())
+		b = appendVarintField(b, 4, protowire.EncodeBool(r.GetRepeated()))
+		b = appendBytesField(b, 5, r.GetId())
+		b = appendVarintField(b, 15, uint64(r.GetReason()))
 	}
 	return b, nil
 }
 
-// countMessages counts the elements of repeated field 1 in data. fitsFastPath is false if data has anything
-// else.
-func countMessages(data []byte) (n int, fitsFastPath bool) {
+// countField1Elements counts the elements of repeated field 1, which holds the operations or the results of a
+// batch. fitsFastPath is false if data has anything else.
+func countField1Elements(data []byte) (n int, fitsFastPath bool) {
 	for len(data) > 0 {
-		_, rest, ok := cutMessage(data)
+		_, rest, ok := cutField1(data)
 		if !ok {
 			return 0, false
 		}
@@ -232,9 +237,9 @@ func countMessages(data []byte) (n int, fitsFastPath bool) {
 	return n, true
 }
 
-// cutMessage returns the content of the field 1 at the start of data, without its tag and length, and the
+// cutField1 returns the content of the field 1 at the start of data, without its tag and length, and the
 // rest of data.
-func cutMessage(data []byte) (m, rest []byte, ok bool) {
+func cutField1(data []byte) (m, rest []byte, ok bool) {
 	const tag = 1<<3 | byte(protowire.BytesType)
 	if len(data) == 0 || data[0] != tag {
 		return nil, nil, false
@@ -249,7 +254,7 @@ func cutMessage(data []byte) (m, rest []byte, ok bool) {
 // decodeOps decodes a batch that has only Accepts, each with its fields in order and at most once. Otherwise
 // fitsFastPath is false. All decoded byte slices share one copy of data.
 func decodeOps(data []byte) (ops []*Op, fitsFastPath bool) {
-	n, fitsFastPath := countMessages(data)
+	n, fitsFastPath := countField1Elements(data)
 	if !fitsFastPath || n == 0 {
 		return nil, fitsFastPath
 	}
@@ -264,8 +269,8 @@ func decodeOps(data []byte) (ops []*Op, fitsFastPath bool) {
 	prevFunction := "" // the function name is usually repeated, and reusing it saves an allocation
 	for i := range ops {
 		var op []byte
-		op, data, _ = cutMessage(data)
-		encoded, rest, ok := cutMessage(op)
+		op, data, _ = cutField1(data)
+		encoded, rest, ok := cutField1(op)
 		s := &storage[i]
 		if !ok || len(rest) > 0 || !s.accept.decode(encoded, prevFunction) {
 			return nil, false
@@ -283,7 +288,7 @@ func decodeOps(data []byte) (ops []*Op, fitsFastPath bool) {
 func (a *Accept) decode(b []byte, prevFunction string) bool {
 	f := fieldReader{unread: b}
 	for f.next() {
-		switch f.number {
+		switch f.fieldNumber {
 		case 1:
 			a.Id = f.bytes()
 		case 2:
@@ -307,7 +312,7 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 		case 9:
 			a.RequestHash = f.bytes()
 		case 10:
-			a.Parts = uint32(f.varint()) // the library truncates too
+			a.Parts = uint32(f.varint()) // truncated to 32 bits, as by the protobuf library
 		case 11:
 			a.BodySize = f.varint()
 		case 12:
@@ -315,7 +320,7 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 		case 13:
 			a.RunSession = f.varint()
 		case 14:
-			a.CallerKind = CallerKind(f.varint()) // the library truncates too
+			a.CallerKind = CallerKind(f.varint()) // truncated to 32 bits, as by the protobuf library
 		case 15:
 			a.Caller = f.bytes()
 		case 16:
@@ -329,7 +334,7 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 
 // decodeResults decodes a batch of results that have no nested messages. Otherwise fitsFastPath is false.
 func decodeResults(data []byte) (results []*OpResult, fitsFastPath bool) {
-	n, fitsFastPath := countMessages(data)
+	n, fitsFastPath := countField1Elements(data)
 	if !fitsFastPath || n == 0 {
 		return nil, fitsFastPath
 	}
@@ -337,7 +342,7 @@ func decodeResults(data []byte) (results []*OpResult, fitsFastPath bool) {
 	results = make([]*OpResult, n)
 	for i := range results {
 		var encoded []byte
-		encoded, data, _ = cutMessage(data)
+		encoded, data, _ = cutField1(data)
 		if !storage[i].decode(encoded) {
 			return nil, false
 		}
@@ -346,12 +351,14 @@ func decodeResults(data []byte) (results []*OpResult, fitsFastPath bool) {
 	return results, true
 }
 
+// decode decodes one result as appendResults writes it on the fast path, and returns false for any other
+// encoding.
 func (r *OpResult) decode(b []byte) bool {
 	f := fieldReader{unread: b}
 	for f.next() {
-		switch f.number {
+		switch f.fieldNumber {
 		case 1:
-			r.Code = Code(f.varint()) // the library truncates too
+			r.Code = Code(f.varint()) // truncated to 32 bits, as by the protobuf library
 		case 2:
 			r.Detail = f.validString(f.bytes())
 		case 3:
@@ -372,24 +379,27 @@ func (r *OpResult) decode(b []byte) bool {
 // fieldReader reads the fields of one message, which must be in ascending order and not repeat.
 type fieldReader struct {
 	unread      []byte
-	number      protowire.Number
+	fieldNumber protowire.Number
 	wireType    protowire.Type
 	unsupported bool // the input is malformed or unusual, and is left to the protobuf library
 }
 
+// next reads the tag of the next field, and reports whether there is a field that the fast path can decode.
 func (f *fieldReader) next() bool {
 	if f.unsupported || len(f.unread) == 0 {
 		return false
 	}
 	number, wireType, n := protowire.ConsumeTag(f.unread)
-	if n < 0 || number <= f.number {
+	if n < 0 || number <= f.fieldNumber {
 		f.unsupported = true
 		return false
 	}
-	f.number, f.wireType, f.unread = number, wireType, f.unread[n:]
+	f.fieldNumber, f.wireType, f.unread = number, wireType, f.unread[n:]
 	return true
 }
 
+// consume skips the n bytes of the current field's value, and reports whether the value is valid. It is not
+// if the field is not of wantType, or if n is negative, which is how protowire reports an error.
 func (f *fieldReader) consume(wantType protowire.Type, n int) bool {
 	if f.unsupported || f.wireType != wantType || n < 0 {
 		f.unsupported = true
@@ -423,6 +433,7 @@ func (f *fieldReader) bytes() []byte {
 	return v[:len(v):len(v)]
 }
 
+// validString returns v as a string. If v is not valid UTF-8, it marks the input as unsupported.
 func (f *fieldReader) validString(v []byte) string {
 	if !utf8.Valid(v) {
 		f.unsupported = true

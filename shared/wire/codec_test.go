@@ -13,8 +13,8 @@ import (
 )
 
 // compareWithLibrary checks that Codec and the protobuf library encode m identically, and that both decode it
-// back to m.
-func compareWithLibrary(t *testing.T, m, decodeTarget1, decodeTarget2 proto.Message) {
+// back to m. The last two arguments are empty messages of m's type to decode into.
+func compareWithLibrary(t *testing.T, m, decodedByCodec, decodedByLibrary proto.Message) {
 	t.Helper()
 	ours, oursErr := Codec{}.Marshal(m)
 	theirs, theirsErr := proto.MarshalOptions{Deterministic: true}.Marshal(m)
@@ -27,14 +27,14 @@ func compareWithLibrary(t *testing.T, m, decodeTarget1, decodeTarget2 proto.Mess
 	if !bytes.Equal(ours, theirs) {
 		t.Fatalf("encoded as\n%x, by the library as\n%x", ours, theirs)
 	}
-	if err := (Codec{}).Unmarshal(ours, decodeTarget1); err != nil {
+	if err := (Codec{}).Unmarshal(ours, decodedByCodec); err != nil {
 		t.Fatal(err)
 	}
-	if err := proto.Unmarshal(ours, decodeTarget2); err != nil {
+	if err := proto.Unmarshal(ours, decodedByLibrary); err != nil {
 		t.Fatal(err)
 	}
-	if !proto.Equal(decodeTarget1, m) || !proto.Equal(decodeTarget2, m) {
-		t.Fatalf("decoded as\n%v\nby the library as\n%v, was\n%v", decodeTarget1, decodeTarget2, m)
+	if !proto.Equal(decodedByCodec, m) || !proto.Equal(decodedByLibrary, m) {
+		t.Fatalf("decoded as\n%v\nby the library as\n%v, was\n%v", decodedByCodec, decodedByLibrary, m)
 	}
 }
 
@@ -49,6 +49,8 @@ func randomNumber(r *rand.Rand) uint64 {
 	}
 }
 
+// randomText returns one of a few strings, among them an empty one, a long one and one that is not valid
+// UTF-8.
 func randomText(r *rand.Rand) string {
 	return []string{
 		"", "f", "fibonacci1", "größer", string(bytes.Repeat([]byte("x"), 130)), "\xff no text",
@@ -63,6 +65,7 @@ func randomBytes(r *rand.Rand) []byte {
 	return b
 }
 
+// randomAccept returns an Accept, the operation that enqueues an async call, with random fields.
 func randomAccept(r *rand.Rand) *Accept {
 	return &Accept{
 		Id: randomBytes(r), Function: randomText(r), Payload: randomBytes(r), Size: randomNumber(r),
@@ -99,6 +102,7 @@ func TestCodecMatchesLibraryOnRandomBatches(t *testing.T) {
 			}
 			switch r.IntN(12) {
 			case 0:
+				// A nested message, here a Grant, makes Codec fall back to the library.
 				result.Run = &Grant{Id: randomBytes(r)}
 			case 1:
 				result.Code = -1
@@ -194,20 +198,21 @@ func FuzzCodec(f *testing.F) {
 		for _, pair := range [][2]proto.Message{
 			{&SubmitRequest{}, &SubmitRequest{}}, {&SubmitResponse{}, &SubmitResponse{}},
 		} {
-			ours, theirs := (Codec{}).Unmarshal(raw, pair[0]), proto.Unmarshal(raw, pair[1])
-			if (ours == nil) != (theirs == nil) {
-				t.Fatalf("%T: decoded with %v, by the library with %v", pair[0], ours, theirs)
+			codecErr, libraryDecodeErr := (Codec{}).Unmarshal(raw, pair[0]), proto.Unmarshal(raw, pair[1])
+			if (codecErr == nil) != (libraryDecodeErr == nil) {
+				t.Fatalf("%T: decoded with %v, by the library with %v", pair[0], codecErr, libraryDecodeErr)
 			}
-			if ours != nil {
+			if codecErr != nil {
 				continue
 			}
 			if !proto.Equal(pair[0], pair[1]) {
 				t.Fatalf("%T: decoded as\n%v\nby the library as\n%v", pair[0], pair[0], pair[1])
 			}
-			again, err := Codec{}.Marshal(pair[0])
-			library, libraryErr := proto.MarshalOptions{Deterministic: true}.Marshal(pair[1])
-			if (err == nil) != (libraryErr == nil) || len(again) != len(library) {
-				t.Fatalf("%T: encoded as %x (%v), by the library as %x (%v)", pair[0], again, err, library, libraryErr)
+			reencodedByCodec, err := Codec{}.Marshal(pair[0])
+			reencodedByLibrary, libraryErr := proto.MarshalOptions{Deterministic: true}.Marshal(pair[1])
+			if (err == nil) != (libraryErr == nil) || len(reencodedByCodec) != len(reencodedByLibrary) {
+				t.Fatalf("%T: encoded as %x (%v), by the library as %x (%v)",
+					pair[0], reencodedByCodec, err, reencodedByLibrary, libraryErr)
 			}
 		}
 	})

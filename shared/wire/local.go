@@ -23,13 +23,14 @@ const (
 // Types of LocalEvent.
 const (
 	LocalEventWorkload  = "workload" // Workload holds the complete new state
-	LocalEventDeleted   = "deleted"  // Name is set
-	LocalEventComponent = "part"     // Component is set
+	LocalEventDeleted   = "deleted"  // the workload in Name was removed
+	LocalEventComponent = "part"     // Component holds the new state of one of SlimFaas's own processes
 	LocalEventSynced    = "synced"   // the initial state has been sent
 	LocalEventPing      = "ping"     // sent after 2 s without an event; after 6 s of silence the watch is dead
 )
 
-// LocalEvent is one line of a watch response.
+// LocalEvent is one line of a watch response. Type is one of the LocalEvent constants, and determines which
+// of the optional fields are set.
 type LocalEvent struct {
 	Type      string          `json:"type"`
 	Revision  uint64          `json:"revision"`
@@ -75,7 +76,8 @@ const (
 
 // LocalReplica is one process of a function.
 type LocalReplica struct {
-	Name     string `json:"name"` // fn-<function>-<n>
+	Name string `json:"name"` // fn-<function>-<n>
+	// Instance distinguishes successive processes or containers that have the same Name.
 	Instance string `json:"instance"`
 	PID      int    `json:"pid,omitempty"`
 	Host     string `json:"host,omitempty"`
@@ -84,6 +86,7 @@ type LocalReplica struct {
 	// process.
 	PortReason string `json:"portReason,omitempty"`
 
+	// State is one of the states above, and Detail explains it to users.
 	State  string `json:"state"`
 	Detail string `json:"detail,omitempty"`
 	// Health is the check that edges use to probe a starting replica. If it is nil, only the agent can
@@ -91,7 +94,8 @@ type LocalReplica struct {
 	Health *function.Health `json:"health,omitempty"`
 	// HealthPath repeats the path of Health, for scripts that read the older format of `status --json`.
 	HealthPath string `json:"healthPath,omitempty"`
-	WasReady   bool   `json:"wasReady,omitempty"`
+	// WasReady is set if the replica has been ready at some time.
+	WasReady bool `json:"wasReady,omitempty"`
 	// Unplaced is set if the replica cannot be created, like an unschedulable pod, so that requesting more
 	// replicas would not help. Detail has the reason.
 	Unplaced bool `json:"unplaced,omitempty"`
@@ -129,6 +133,7 @@ type LocalWake struct {
 // LocalScaled is the agent's response to a scale or wake request. With status 409, it holds the conflicting
 // state. The other routes use it as their error body, with only Error set.
 type LocalScaled struct {
+	// Wanted and Revision are the workload's requested replica count and the revision of its last change.
 	Wanted   int    `json:"wanted"`
 	Revision uint64 `json:"revision"`
 	Error    string `json:"error,omitempty"`

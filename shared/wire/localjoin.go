@@ -47,8 +47,8 @@ type LocalJoined struct {
 }
 
 // LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
-// LocalRestart → LocalScaled with only Error set. The response does not wait for the restart. A sleeping
-// function stays asleep.
+// LocalRestart → LocalScaled, which serves as the generic response body here and has only Error set. The
+// response does not wait for the restart. A sleeping function stays asleep.
 const LocalPathRestart = "/v1/restart"
 
 // LocalRestart names either a function or a process, as it is called in the stack.

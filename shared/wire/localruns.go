@@ -13,10 +13,10 @@ const (
 
 // Types of LocalEvent in a watch of runs, in addition to LocalEventSynced and LocalEventPing.
 const (
-	LocalEventJob        = "job" // Job holds the complete new configuration
-	LocalEventJobDeleted = "jobDeleted"
-	LocalEventRun        = "run" // Run holds the complete new state
-	LocalEventRunDeleted = "runDeleted"
+	LocalEventJob        = "job"        // Job holds the complete new configuration
+	LocalEventJobDeleted = "jobDeleted" // the job in Name was removed
+	LocalEventRun        = "run"        // Run holds the complete new state
+	LocalEventRunDeleted = "runDeleted" // the run in Name was removed
 )
 
 // LocalJob is a job that the agent can run.
@@ -52,7 +52,7 @@ type LocalRunStart struct {
 // LocalRun is the current state of one run.
 type LocalRun struct {
 	Name     string `json:"name"`
-	ID       string `json:"id,omitempty"` // as in its LocalRunStart
+	ID       string `json:"id,omitempty"` // the run's ID in the queue, from LocalRunStart.ID
 	Job      string `json:"job"`
 	State    string `json:"state"`
 	Attempts int    `json:"attempts"`         // attempts started so far

@@ -12,7 +12,8 @@ const (
 	// WakeGroup selects acts immediately. The edge repeats a lost request, and a duplicate or late one is
 	// harmless because scaling up from zero is idempotent.
 	SubjectWake = "slimfaas.wake"
-	// WakeGroup is the queue group in which the bus selects the scaler that acts on a wake first.
+	// WakeGroup is the NATS queue group (a set of subscribers of which one gets each message) in which the
+	// bus selects the scaler that acts on a wake first.
 	WakeGroup = "slimfaas.wake.first"
 	// SubjectReplicaHint carries a new replica from the scaler that woke the function to the edges. If it is
 	// lost, they learn of the replica from the function table.
@@ -69,20 +70,22 @@ const (
 const (
 	// MaxBusMessage is the largest message on the bus, in bytes.
 	MaxBusMessage = 64 << 10
-	// MaxInlineRecord is the largest record published whole, in bytes; a larger one is announced and pulled.
+	// MaxInlineRecord is the largest function table record that is published whole, in bytes. Of a larger one
+	// only the version is announced, and the receivers pull it.
 	MaxInlineRecord = 48 << 10
-	// MaxPayload is the largest StoredRequest of an async call in one Raft command, in bytes. A body larger
-	// than MaxInlineBody is uploaded beforehand, in parts (ADR 16).
+	// MaxPayload is the largest StoredRequest (the HTTP request of an async call, as the queue stores it) in
+	// one Raft command, in bytes. A body larger than MaxInlineBody is uploaded beforehand, in parts (ADR 16).
 	MaxPayload = 1<<20 + 64<<10
 	// MaxInlineBody is the largest body within a StoredRequest, in bytes.
 	MaxInlineBody = 1 << 20
-	// MaxFrame is the most payload bytes in one message. A larger payload is split into frames.
+	// MaxFrame is the maximum number of payload bytes in one RPC message. A larger payload is split into
+	// frames of this size.
 	MaxFrame = 256 << 10
 	// PartSize is the size of one part of a large body, in bytes. It is half of MaxBatchBytes, so that a Raft
 	// log entry with a part still has capacity for other commands.
 	PartSize = MaxFrame
-	// MaxBatchBytes and MaxBatchOps limit a batch, in both the edge and the leader. A larger operation is
-	// sent alone.
+	// MaxBatchBytes and MaxBatchOps limit a batch of queue operations, in both the edge and the queue's
+	// leader. A larger operation is sent alone.
 	MaxBatchBytes = 512 << 10
 	MaxBatchOps   = 1024
 	// MaxBatchesInFlight is how many batches one sender may have in flight. The next batch accumulates
@@ -102,7 +105,7 @@ const (
 	IdempotencyWindow = 24 * time.Hour
 	RequestHashSize   = 16
 
-	// HeartbeatInterval is the interval of session heartbeats.
+	// HeartbeatInterval is the interval at which edges and scalers renew their sessions with the queue.
 	HeartbeatInterval = time.Second
 	// EdgeSessionTTL and ScalerSessionTTL are how long the queue's leader keeps a session without a
 	// heartbeat.
@@ -116,10 +119,10 @@ const (
 	// EdgeHelloTTL is no longer asked to help deliver events.
 	HelloInterval = time.Second
 	EdgeHelloTTL  = 3500 * time.Millisecond
-	// EventAckTimeout is how long the publishing edge waits for a helper to acknowledge its share, and
-	// EventHelperTimeout is how long the helper may be silent afterwards. A helper waits at most half of
-	// EventHelperTimeout for the signal to begin, so it never starts calls that the publishing edge has taken
-	// back.
+	// EventAckTimeout is how long the edge that publishes an event waits for a helper edge to acknowledge its
+	// share of the deliveries (see SubjectEventShare), and EventHelperTimeout is how long the helper may be
+	// silent afterwards. A helper waits at most half of EventHelperTimeout for the signal to begin, so it
+	// never starts calls that the publishing edge has taken back.
 	EventAckTimeout    = 200 * time.Millisecond
 	EventHelperTimeout = 2 * time.Second
 	// DigestInterval is the interval of table digests.

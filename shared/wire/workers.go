@@ -8,7 +8,8 @@ const (
 	// unique ID of its process. The queue stores the incarnations of all edges, so whichever node leads it
 	// can tell whether an older edge without worker support is still running.
 	WorkerSupportSuffix = "-w"
-	// MaxWorkerChanges is how many workers may join in one request, and how many may leave.
+	// MaxWorkerChanges is how many connected workers an edge may report to the queue in one request, and how
+	// many disconnected ones.
 	MaxWorkerChanges = 512
 )
 

@@ -12,7 +12,8 @@ import (
 
 // headerParser parses header fields, reusing its memory from one message to the next.
 type headerParser struct {
-	header       http.Header
+	header http.Header
+	// valueStorage backs the value slices of header, so that they need no allocation each.
 	valueStorage []string
 }
 

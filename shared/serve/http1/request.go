@@ -26,7 +26,8 @@ func (b *Body) resetTo(data []byte) *Body {
 // Close implements io.Closer.
 func (b *Body) Close() error { return nil }
 
-// BodyOf is shorthand for BufferedBody(r.Body).
+// BodyOf returns the body of r if this package has read all of it into memory. It returns nil if r has no
+// body, and also if the body must still be read from the connection.
 func BodyOf(r *http.Request) []byte { return BufferedBody(r.Body) }
 
 // BufferedBody returns the content of body if it is a *Body. It returns nil if there is no body, or if the
@@ -128,7 +129,7 @@ func (p *RequestParser) parseTarget(target string) *url.URL {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '/', c == '-', c == '.', c == '_':
 		default:
-			targetURL, _ := url.ParseRequestURI(target) // nil with an error
+			targetURL, _ := url.ParseRequestURI(target) // an error leaves targetURL nil
 			return targetURL
 		}
 	}

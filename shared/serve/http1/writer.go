@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxBodyPrefixBytes is how much of a body of unknown length is buffered before the header is sent, as in
+	// maxBufferedBodyStartBytes is how much of a body of unknown length is buffered before the header is sent, as in
 	// net/http. A body that ends within this limit is sent with a Content-Length instead of chunked.
-	maxBodyPrefixBytes = 2 << 10
+	maxBufferedBodyStartBytes = 2 << 10
 	// writeBufferSize is the size of the buffer in which a response is assembled, in bytes.
 	writeBufferSize = 4 << 10
 )
@@ -28,19 +28,19 @@ var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferS
 // with End or abandoned with Drop.
 type ResponseWriter struct {
 	conn         net.Conn
-	shuttingDown *atomic.Bool // see NewResponseWriter
+	shuttingDown *atomic.Bool // set by the server when it shuts down; the connection is then not kept alive
 	header       http.Header
 
-	status           int   // 0 until WriteHeader is called
-	contentLength    int64 // -1 if unknown
-	bodyBytesWritten int64
-	headerUnfinished bool // the choice between Content-Length and chunked is still to be made
-	skipSniffing     bool // do not add a detected Content-Type
-	hasDate          bool
-	chunked          bool
-	closeAfterReply  bool // close the connection after the response
-	hasTrailers      bool
-	trailerNames     []string // names declared in the Trailer field
+	status             int   // 0 until WriteHeader is called
+	contentLength      int64 // -1 if unknown
+	bodyBytesWritten   int64
+	headerUnfinished   bool // the choice between Content-Length and chunked is still to be made
+	skipSniffing       bool // do not add a detected Content-Type
+	hasDate            bool
+	chunked            bool
+	closeAfterResponse bool
+	hasTrailers        bool
+	trailerNames       []string // names declared in the Trailer field
 
 	bufferedBodyStart []byte  // the buffered start of a body of unknown length
 	pooledBuffer      *[]byte // backs pendingOutput; nil before first use
@@ -77,7 +77,7 @@ func (w *ResponseWriter) WriteHeader(status int) {
 		w.pooledBuffer = writeBuffers.Get().(*[]byte)
 		w.pendingOutput = (*w.pooledBuffer)[:0]
 	}
-	w.pendingOutput = appendStatus(w.pendingOutput, status)
+	w.pendingOutput = appendStatusLine(w.pendingOutput, status)
 	if status < http.StatusOK { // informational: the final status follows
 		for name, values := range w.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
@@ -101,7 +101,7 @@ func (w *ResponseWriter) WriteHeader(status int) {
 			continue
 		case "Connection":
 			if len(values) > 0 && values[0] == "close" {
-				w.closeAfterReply = true
+				w.closeAfterResponse = true
 				continue
 			}
 		case "Date":
@@ -139,8 +139,9 @@ func declaredLength(values []string) int64 {
 	return n
 }
 
-func (w *ResponseWriter) declareTrailers(lists []string) {
-	for _, list := range lists {
+// declareTrailers records the names in the Trailer field, each of whose values is a comma-separated list.
+func (w *ResponseWriter) declareTrailers(trailerFieldValues []string) {
+	for _, list := range trailerFieldValues {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
 			if name != "" {
@@ -171,7 +172,7 @@ func (w *ResponseWriter) appendFields(name string, values []string) {
 	}
 }
 
-func appendStatus(b []byte, status int) []byte {
+func appendStatusLine(b []byte, status int) []byte {
 	if status == http.StatusOK {
 		return append(b, "HTTP/1.1 200 OK\r\n"...)
 	}
@@ -206,8 +207,8 @@ func (w *ResponseWriter) finishHeader(p []byte, isWholeBody bool) {
 		w.chunked = true
 		w.pendingOutput = append(w.pendingOutput, "Transfer-Encoding: chunked\r\n"...)
 	}
-	w.closeAfterReply = w.closeAfterReply || w.shuttingDown.Load()
-	if w.closeAfterReply {
+	w.closeAfterResponse = w.closeAfterResponse || w.shuttingDown.Load()
+	if w.closeAfterResponse {
 		w.pendingOutput = append(w.pendingOutput, "Connection: close\r\n"...)
 	}
 	w.pendingOutput = append(w.pendingOutput, "\r\n"...)
@@ -248,7 +249,7 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 	if w.contentLength >= 0 && w.bodyBytesWritten > w.contentLength {
 		return 0, http.ErrContentLength
 	}
-	if w.headerUnfinished && w.contentLength < 0 && w.bodyBytesWritten <= maxBodyPrefixBytes {
+	if w.headerUnfinished && w.contentLength < 0 && w.bodyBytesWritten <= maxBufferedBodyStartBytes {
 		w.bufferedBodyStart = append(w.bufferedBodyStart, p...)
 		return len(p), nil
 	}
@@ -258,18 +259,19 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 }
 
 // startBody finishes the header if it is unfinished, and writes the buffered start of the body. nextData is
-// the data that will follow, and is used only to detect the content type.
+// the data that will follow, and is used only to detect the content type. isWholeBody means that nothing
+// follows the buffered data, so that the body's length is known.
 func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
 	if !w.headerUnfinished {
 		return
 	}
-	prefix := w.bufferedBodyStart
+	bodyStart := w.bufferedBodyStart
 	w.bufferedBodyStart = nil
-	if len(prefix) > 0 {
-		nextData = prefix
+	if len(bodyStart) > 0 {
+		nextData = bodyStart
 	}
 	w.finishHeader(nextData, isWholeBody)
-	w.writeBody(prefix)
+	w.writeBody(bodyStart)
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
@@ -343,7 +345,7 @@ func (w *ResponseWriter) End() (reusable bool) {
 	if w.hasDeadline && w.conn.SetDeadline(time.Time{}) != nil {
 		return false
 	}
-	return w.err == nil && !w.closeAfterReply &&
+	return w.err == nil && !w.closeAfterResponse &&
 		(!w.allowsBody() || w.contentLength < 0 || w.contentLength == w.bodyBytesWritten)
 }
 
@@ -352,6 +354,7 @@ var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
 func (w *ResponseWriter) Drop() {
+	// A buffer that has grown far beyond its initial size is left to the garbage collector.
 	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 4*writeBufferSize {
 		*w.pooledBuffer = w.pendingOutput[:0]
 		writeBuffers.Put(w.pooledBuffer)
