@@ -41,18 +41,19 @@ type appPlan struct {
 // error if the project is not of its kind.
 var detectors = []func(project) (*startCommand, error){
 	detectNode, detectDjango, detectPython, detectRuby, detectPHP, detectGo, detectStaticSite,
-	detectHugo, detectCargo, detectMaven, detectGradle, detectDotnet, detectAssetScript,
+	detectHugo, detectCargo, detectMaven, detectGradle, detectDotnet, detectNodeIncludingAssetScripts,
 }
 
 // Detect determines how the application in dir is started. If argv is not empty, it is the user's command and
 // replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
 // to do.
 func Detect(dir string, argv, environ []string) (Application, error) {
-	return NamedApplication("", dir, argv, environ)
+	return DetectWithName("", dir, argv, environ)
 }
 
-// NamedApplication is like Detect, but gives the application a name. An empty name is derived from the project.
-func NamedApplication(name, dir string, argv, environ []string) (Application, error) {
+// DetectWithName is like Detect, but gives the application a name. If name is empty, it is derived from the
+// project.
+func DetectWithName(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("finding the folder: %w", err)
@@ -85,9 +86,9 @@ func NamedApplication(name, dir string, argv, environ []string) (Application, er
 // commandFromArgs returns the command that the user gave. A single argument that contains spaces is a shell
 // command, as in `up -- "npm start"`.
 func commandFromArgs(pr project, argv []string) *startCommand {
-	const evidence = "the command line"
+	const detectedFrom = "the command line"
 	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !pr.hasFile(argv[0]) {
-		return &startCommand{shellLine: argv[0], detectedFrom: evidence}
+		return &startCommand{shellLine: argv[0], detectedFrom: detectedFrom}
 	}
-	return &startCommand{argv: argv, detectedFrom: evidence}
+	return &startCommand{argv: argv, detectedFrom: detectedFrom}
 }

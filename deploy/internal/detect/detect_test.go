@@ -60,6 +60,7 @@ func mustReadManifest(t testing.TB, dir string, app Application) *manifest.Manif
 	return m
 }
 
+// Contents of minimal source files, and the path of a virtual environment's interpreter.
 const (
 	flaskHello   = "from flask import Flask\n\napp = Flask(__name__)\n\n@app.route('/')\ndef hello():\n    return ''\n"
 	fastapiHello = "from fastapi import FastAPI\n\napp = FastAPI()\n"

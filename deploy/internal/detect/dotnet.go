@@ -7,7 +7,9 @@ import (
 )
 
 var (
-	webSDKPattern    = regexp.MustCompile(`(?i)["']Microsoft\.NET\.Sdk\.(?:Web|BlazorWebAssembly)\b`)
+	// webSDKPattern matches the project file of an ASP.NET Core or Blazor application.
+	webSDKPattern = regexp.MustCompile(`(?i)["']Microsoft\.NET\.Sdk\.(?:Web|BlazorWebAssembly)\b`)
+	// exeOutputPattern matches the project file of a program, as opposed to a library.
 	exeOutputPattern = regexp.MustCompile(`(?i)<OutputType>\s*Exe\s*<`)
 )
 
@@ -38,7 +40,7 @@ func detectDotnet(pr project) (*startCommand, error) {
 	}
 	return nil, fmt.Errorf(
 		"there are several web projects (%s): choose one, as in `slimfaas up -- dotnet run --project %s`",
-		joinFirstNames(webProjects), webProjects[0])
+		joinTruncated(webProjects), webProjects[0])
 }
 
 // filterByContent returns the files whose content matches a pattern.

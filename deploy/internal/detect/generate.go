@@ -31,14 +31,14 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	for _, entry := range plan.processes {
 		node := mappingNode()
 		setField(node, "command", listNode(shellArgv(entry.command)))
-		setEnvironment(node, nil, plan.envFile)
+		setEnvironmentFields(node, nil, plan.envFile)
 		setField(node, "port", stringNode("auto"))
 		setField(processes, usedNames.claimUnique(padShortName(toHostLabel(entry.name), "-process")), node)
 	}
 	if plan.releaseCommand != "" {
 		node := mappingNode()
 		setField(node, "command", listNode(shellArgv(plan.releaseCommand)))
-		setEnvironment(node, nil, plan.envFile)
+		setEnvironmentFields(node, nil, plan.envFile)
 		setField(node, "annotations", stringMapNode(map[string]string{job.AnnotationJob: "true"}))
 		setField(jobs, "release", node)
 	}
@@ -67,6 +67,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	return Application{Manifest: out.Bytes(), Functions: []Function{summary}}, nil
 }
 
+// functionNode returns the entry under `functions` of a manifest that runs the command.
 func (c *startCommand) functionNode() *yaml.Node {
 	node := mappingNode()
 	command := c.argv
@@ -74,7 +75,7 @@ func (c *startCommand) functionNode() *yaml.Node {
 		command = shellArgv(c.shellLine)
 	}
 	setField(node, "command", listNode(command))
-	setEnvironment(node, c.environment, c.envFile)
+	setEnvironmentFields(node, c.environment, c.envFile)
 	setField(node, "annotations", stringMapNode(map[string]string{
 		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleTimeoutSeconds,
 	}))
@@ -120,12 +121,13 @@ func shellArgv(line string) []string {
 	return append([]string{"sh", "-c", `eval "` + argRefs + `"`, "sh"}, pieces...)
 }
 
-func setEnvironment(node *yaml.Node, values map[string]string, file string) {
-	if len(values) > 0 {
-		setField(node, "environment", stringMapNode(values))
+// setEnvironmentFields adds the fields `environment` and `environmentFile` to node, omitting an empty one.
+func setEnvironmentFields(node *yaml.Node, variables map[string]string, envFile string) {
+	if len(variables) > 0 {
+		setField(node, "environment", stringMapNode(variables))
 	}
-	if file != "" {
-		setField(node, "environmentFile", stringNode(file))
+	if envFile != "" {
+		setField(node, "environmentFile", stringNode(envFile))
 	}
 }
 

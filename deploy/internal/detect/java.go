@@ -15,7 +15,7 @@ var jvmFrameworks = []struct {
 	mavenArgs     []string
 	gradlePattern *regexp.Regexp
 	gradleArgs    []string
-	portVariable  string // the environment variable that sets the port; if empty, the port is detected
+	portVariable  string // the environment variable that sets the port; if empty, the supervisor finds the port
 }{
 	{
 		"Quarkus",
@@ -49,15 +49,17 @@ var jvmFrameworks = []struct {
 var quarkusFlags = []string{"-Ddebug=false", "-Dquarkus.console.enabled=false", "-Dquarkus.analytics.disabled=true"}
 
 var (
-	xmlComment                = regexp.MustCompile(`(?s)<!--.*?-->`)
-	mavenParentPattern        = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
+	xmlCommentPattern = regexp.MustCompile(`(?s)<!--.*?-->`)
+	// mavenParentPattern matches a pom.xml that only groups other modules, and has no application itself.
+	mavenParentPattern = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
+	// gradleInactiveLinePattern matches comment lines, and plugins that are declared with `apply false`.
 	gradleInactiveLinePattern = regexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
-	gradleFiles               = []string{"build.gradle", "build.gradle.kts"}
+	gradleBuildFiles          = []string{"build.gradle", "build.gradle.kts"}
 )
 
 // detectMaven returns the start command of a Maven project with a single module.
 func detectMaven(pr project) (*startCommand, error) {
-	pom := xmlComment.ReplaceAllString(pr.readFile("pom.xml"), "")
+	pom := xmlCommentPattern.ReplaceAllString(pr.readFile("pom.xml"), "")
 	if mavenParentPattern.MatchString(pom) {
 		return nil, nil
 	}
@@ -94,8 +96,9 @@ func detectGradle(pr project) (*startCommand, error) {
 	return commands[0], nil
 }
 
+// gradleStartCommand returns the command for the application that the build file in dir defines, or nil.
 func (pr project) gradleStartCommand(dir string) *startCommand {
-	for _, name := range gradleFiles {
+	for _, name := range gradleBuildFiles {
 		name = path.Join(dir, name)
 		script := gradleInactiveLinePattern.ReplaceAllString(pr.readFile(name), "")
 		for _, framework := range jvmFrameworks {
@@ -128,6 +131,8 @@ func (pr project) buildToolCommand(wrapper, tool string) []string {
 	return []string{"./" + wrapper}
 }
 
+// portEnvironment returns an environment that passes the assigned port in variable, or nil if variable is
+// empty.
 func portEnvironment(variable string) map[string]string {
 	if variable == "" {
 		return nil

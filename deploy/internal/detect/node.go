@@ -27,10 +27,15 @@ type packageJSON struct {
 // language, which another detector finds.
 func detectNode(pr project) (*startCommand, error) { return pr.nodeStartCommand(true) }
 
-// detectAssetScript is like detectNode, but also accepts a script that seems only to build assets. It is
-// tried last: if the project has no other application, a plugin of the build tool may serve the site.
-func detectAssetScript(pr project) (*startCommand, error) { return pr.nodeStartCommand(false) }
+// detectNodeIncludingAssetScripts is like detectNode, but also accepts a script that seems only to build
+// assets. It is tried last: if the project has no other application, a plugin of the build tool may serve the
+// site.
+func detectNodeIncludingAssetScripts(pr project) (*startCommand, error) {
+	return pr.nodeStartCommand(false)
+}
 
+// nodeStartCommand returns the start command from package.json, or nil if there is none. If skipAssetScripts
+// is true, it ignores scripts that only build assets such as CSS.
 func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error) {
 	const name = "package.json"
 	text := pr.readFile(name)
@@ -39,12 +44,12 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 	}
 	var p packageJSON
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
-		return nil, fmt.Errorf("reading %s: %s%w", name, jsonErrorLine(err, text), err)
+		return nil, fmt.Errorf("reading %s: %s%w", name, jsonErrorLinePrefix(err, text), err)
 	}
 	isUsableScript := func(script string) bool {
 		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
-	manager := pr.packageManager(p)
+	manager := pr.choosePackageManager(p)
 	command := &startCommand{detectedFrom: name}
 	switch {
 	case isUsableScript("start") && isUsableScript("dev") && pr.startScriptNeedsMissingBuild(p):
@@ -79,8 +84,8 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 	return command, nil
 }
 
-// jsonErrorLine returns a prefix such as "line 3: " for a JSON error that has an offset, and "" otherwise.
-func jsonErrorLine(err error, text string) string {
+// jsonErrorLinePrefix returns a prefix such as "line 3: " for a JSON error that has an offset, and "" otherwise.
+func jsonErrorLinePrefix(err error, text string) string {
 	offset := int64(0)
 	if jsonErr := (*json.SyntaxError)(nil); errors.As(err, &jsonErr) {
 		offset = jsonErr.Offset
@@ -93,8 +98,10 @@ func jsonErrorLine(err error, text string) string {
 	return fmt.Sprintf("line %d: ", 1+strings.Count(text[:offset], "\n"))
 }
 
-// packageManager returns the program that runs the scripts: the one that installed the dependencies.
-func (pr project) packageManager(p packageJSON) string {
+// choosePackageManager returns the program that runs the scripts: the one that package.json declares, or else
+// the one whose lock file exists. It returns npm if there is neither, or if npm is installed and that program
+// is not.
+func (pr project) choosePackageManager(p packageJSON) string {
 	declaredManager, _, _ := strings.Cut(asString(p.PackageManager), "@")
 	for _, m := range []struct{ name, file string }{
 		{"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
@@ -118,7 +125,9 @@ func (pr project) mainFile(p packageJSON) string {
 }
 
 var (
-	scriptTagPattern  = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
+	// scriptTagPattern captures the src attribute of an HTML script element.
+	scriptTagPattern = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
+	// serverCodePattern matches JavaScript that starts an HTTP server or imports a server library.
 	serverCodePattern = regexp.MustCompile(
 		`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
 )

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// supportedFiles lists the files that detection looks for.
+// supportedFiles lists the files that detection looks for, as they are described in notFoundError's message.
 var supportedFiles = []string{
 	"slimfaas.local.yaml",
 	"Procfile (with `web:`)",
@@ -38,12 +38,13 @@ func (pr project) notFoundError() error {
 	if packages := pr.runnableWorkspaceDirs(); len(packages) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
-				"Run `slimfaas up` in the folder of a package: %s", joinFirstNames(packages)))
+				"Run `slimfaas up` in the folder of a package: %s", joinTruncated(packages)))
 	}
 	if pr.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
 			"or give the command, as in `slimfaas up -- java -jar target/app.jar`")
-	} else if slices.ContainsFunc(append([]string{"settings.gradle", "settings.gradle.kts"}, gradleFiles...), pr.hasFile) {
+	} else if slices.ContainsFunc(append([]string{"settings.gradle", "settings.gradle.kts"}, gradleBuildFiles...),
+		pr.hasFile) {
 		advice = append(advice, "Give the Gradle task that starts it, as in `slimfaas up -- ./gradlew --no-daemon :app:run`")
 	}
 	if pr.hasFile("Cargo.toml") {
@@ -95,8 +96,8 @@ func (pr project) runnableWorkspaceDirs() (dirs []string) {
 	return dirs
 }
 
-// joinFirstNames joins the first few names for a message.
-func joinFirstNames(names []string) string {
+// joinTruncated joins names with commas for a message. It cuts a long list short with an ellipsis.
+func joinTruncated(names []string) string {
 	const limit = 8
 	if len(names) > limit {
 		return strings.Join(names[:limit], ", ") + ", …"

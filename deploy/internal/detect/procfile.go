@@ -8,7 +8,7 @@ import (
 // procfileEntry is one "name: command" line of a Procfile.
 type procfileEntry struct{ name, command string }
 
-var procfileLine = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
+var procfileLinePattern = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 
 // readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and other lines are
 // ignored. `web` becomes the function (the HTTP service that scales to zero), `release` a job, and every
@@ -17,11 +17,11 @@ var procfileLine = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 func (pr project) readProcfile() (plan appPlan) {
 	name := "Procfile"
 	if !pr.hasFile(name) {
-		name = "Procfile.dev" // Rails' bin/dev runs it
+		name = "Procfile.dev" // the Procfile that Rails uses in development
 	}
 	plan.envFile = ".env" // even if it is missing: it may be created while the application runs
 	for text := range strings.Lines(pr.readFile(name)) {
-		match := procfileLine.FindStringSubmatch(strings.TrimSpace(text))
+		match := procfileLinePattern.FindStringSubmatch(strings.TrimSpace(text))
 		switch {
 		case match == nil:
 		case match[1] == "web":

@@ -29,10 +29,11 @@ func (projectFiles files) with(pairs ...string) files {
 }
 
 type commandCase struct {
-	files files
-	want  string
+	files       files
+	wantCommand string
 }
 
+// checkCommands writes each case's files to a new directory, and checks the start command that Detect finds.
 func checkCommands(t *testing.T, environ []string, cases map[string]commandCase) {
 	t.Helper()
 	for name, c := range cases {
@@ -44,8 +45,8 @@ func checkCommands(t *testing.T, environ []string, cases map[string]commandCase)
 			continue
 		}
 		mustReadManifest(t, dir, detected)
-		if got := detected.Functions[0].Command; got != c.want {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		if got := detected.Functions[0].Command; got != c.wantCommand {
+			t.Errorf("%s: got %q, want %q", name, got, c.wantCommand)
 		}
 	}
 }
@@ -165,27 +166,27 @@ func TestPythonEnvironments(t *testing.T) {
 }
 
 const (
-	cargoShop  = "[package]\nname = \"shop\"\nversion = \"0.1.0\"\n"
-	springPom  = "<project><build><plugins><plugin><artifactId>spring-boot-maven-plugin</artifactId></plugin></plugins></build></project>"
-	webProject = `<Project Sdk="Microsoft.NET.Sdk.Web"></Project>`
+	shopCargoTOML     = "[package]\nname = \"shop\"\nversion = \"0.1.0\"\n"
+	springPom         = "<project><build><plugins><plugin><artifactId>spring-boot-maven-plugin</artifactId></plugin></plugins></build></project>"
+	aspNetProjectFile = `<Project Sdk="Microsoft.NET.Sdk.Web"></Project>`
 )
 
 func TestCompiledProjectsAndHugo(t *testing.T) {
 	t.Parallel()
-	cargo := files{"Cargo.toml": cargoShop, "src/main.rs": ""}
+	cargo := files{"Cargo.toml": shopCargoTOML, "src/main.rs": ""}
 	hugo := files{"hugo.toml": ""}
 	quarkus := " " + strings.Join(quarkusFlags, " ")
 	const urls = " -- --urls http://127.0.0.1:$PORT"
 	checkCommands(t, environWith(t), map[string]commandCase{
 		"Cargo": {cargo, "cargo run"},
 		"renamed binary": {cargo.with("Cargo.toml",
-			cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
-		"default-run": {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""),
+			shopCargoTOML+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
+		"default-run": {cargo.with("Cargo.toml", shopCargoTOML+"default-run = \"shop\"\n", "src/bin/tool.rs", ""),
 			"cargo run"},
 		"binary named server": {cargo.with("src/bin/server/main.rs", ""), "cargo run --bin server"},
 		"Cargo workspace": {
 			files{
-				"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": cargoShop,
+				"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": shopCargoTOML,
 				"crates/a/src/main.rs": "",
 			},
 			"cargo run --bin shop",
@@ -209,9 +210,11 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 			}, "gradle --no-daemon run",
 		},
 
-		"ASP.NET Core": {files{"Shop.csproj": webProject}, "dotnet run --project Shop.csproj" + urls},
+		"ASP.NET Core": {files{"Shop.csproj": aspNetProjectFile}, "dotnet run --project Shop.csproj" + urls},
 		"solution": {
-			files{"Shop.slnx": "", "src/Api/Api.fsproj": webProject, "Tests/Tests.csproj": `<Project Sdk="Microsoft.NET.Sdk">`},
+			files{
+				"Shop.slnx": "", "src/Api/Api.fsproj": aspNetProjectFile, "Tests/Tests.csproj": `<Project Sdk="Microsoft.NET.Sdk">`,
+			},
 			"dotnet run --project src/Api/Api.fsproj" + urls,
 		},
 		"console project": {files{"a.csproj": "<OutputType>Exe</OutputType>"}, "dotnet run --project a.csproj"},
@@ -253,18 +256,18 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 		"pnpm workspace":   {packages.with("pnpm-workspace.yaml", "packages:\n  - apps/**\n"), "of a package: apps/web"},
 		"Maven modules":    {files{"pom.xml": "<packaging>pom</packaging>" + springPom}, "in the Maven module"},
 		"Gradle library":   {files{"build.gradle": "plugins { id 'java-library' }"}, "Gradle task"},
-		"Cargo library":    {files{"Cargo.toml": cargoShop, "src/lib.rs": ""}, "has no binary"},
-		"several binaries": {files{"Cargo.toml": cargoShop, "src/bin/a.rs": "", "src/bin/b.rs": ""}, "cargo run --bin a"},
+		"Cargo library":    {files{"Cargo.toml": shopCargoTOML, "src/lib.rs": ""}, "has no binary"},
+		"several binaries": {files{"Cargo.toml": shopCargoTOML, "src/bin/a.rs": "", "src/bin/b.rs": ""}, "cargo run --bin a"},
 		"several projects": {files{
-			"a.sln": "", "A/A.csproj": webProject, "B/B.csproj": webProject,
+			"a.sln": "", "A/A.csproj": aspNetProjectFile, "B/B.csproj": aspNetProjectFile,
 		}, "dotnet run --project A/A.csproj"},
 		"Zola is not Hugo": {files{"config.toml": "base_url = 'x'", "content/": ""}, "add one of these"},
 	} {
 		dir := t.TempDir()
 		c.files.write(t, dir)
 		_, err := Detect(dir, nil, environWith(t, "npm"))
-		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want advice with %q", name, err, c.want)
+		if err == nil || !strings.Contains(err.Error(), c.wantCommand) {
+			t.Errorf("%s: %v, want advice with %q", name, err, c.wantCommand)
 		}
 	}
 }

@@ -23,6 +23,7 @@ var fragments = []string{
 	"members=['", "spring-boot-maven-plugin", "'application'", `"Microsoft.NET.Sdk.Web"`,
 }
 
+// fileNames are the names from which the files of a random project are drawn.
 var fileNames = []string{
 	"Procfile", ".env", "package.json", "manage.py", "app.py", "main.py", "wsgi.py", "x y.py", "config.ru",
 	"app.rb", "index.php", "artisan", "go.mod", "main.go", "cmd/a/a.go", "index.html", "yarn.lock", "node_modules/",

@@ -66,17 +66,23 @@ func detectDjango(pr project) (*startCommand, error) {
 }
 
 var (
+	// pythonImportPattern captures the top-level module of an import statement.
 	pythonImportPattern = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
-	asgiAppPattern      = regexp.MustCompile(
+	// asgiAppPattern captures the variable in an assignment such as `app = FastAPI()`.
+	asgiAppPattern = regexp.MustCompile(
 		`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
+	// flaskAppPattern matches an assignment such as `app = Flask(…)`, or a factory function that Flask
+	// calls.
 	flaskAppPattern = regexp.MustCompile(
 		`(?m)^(?:[A-Za-z_]\w*\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?Flask\(|def (?:create_app|make_app)\()`,
 	)
+	// mainRunsServerPattern matches an `if __name__ == "__main__"` block that calls run.
 	mainRunsServerPattern = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
 )
 
-// pythonFrameworks lists the frameworks by the module that an application imports. For a framework without a
-// launcher command, serveCall is the text that shows that a file starts its own server.
+// pythonFrameworks lists the frameworks by the module that an application imports. serveCall is the source
+// text with which an application starts its own server. It is empty for frameworks that are normally started
+// by a separate command, such as uvicorn or `flask run`.
 var pythonFrameworks = []struct {
 	module, name string
 	serveCall    string

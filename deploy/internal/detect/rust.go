@@ -8,30 +8,31 @@ import (
 	"strings"
 )
 
+// These patterns pick the few values that detection needs out of a Cargo.toml, without parsing it as TOML.
 var (
-	tomlComment     = regexp.MustCompile(`(?m)#.*$`)
-	tomlString      = regexp.MustCompile(`["']([^"']+)["']`)
-	cargoPackage    = regexp.MustCompile(`(?ms)^\s*\[package\].*?^\s*name\s*=\s*["']([^"']+)`)
-	cargoBin        = regexp.MustCompile(`(?m)^\s*\[\[bin\]\]((?:[^\[]|[^\n\]]\[)*)`)
-	cargoBinName    = regexp.MustCompile(`(?m)^\s*name\s*=\s*["']([^"']+)`)
-	cargoBinPath    = regexp.MustCompile(`(?m)^\s*path\s*=\s*["']([^"']+)`)
-	cargoMembers    = regexp.MustCompile(`(?m)^\s*members\s*=\s*\[([^\]]*)`)
-	cargoHasDefault = regexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
+	tomlCommentPattern        = regexp.MustCompile(`(?m)#.*$`)
+	tomlStringPattern         = regexp.MustCompile(`["']([^"']+)["']`)
+	cargoPackageNamePattern   = regexp.MustCompile(`(?ms)^\s*\[package\].*?^\s*name\s*=\s*["']([^"']+)`)
+	cargoBinTablePattern      = regexp.MustCompile(`(?m)^\s*\[\[bin\]\]((?:[^\[]|[^\n\]]\[)*)`)
+	cargoBinNamePattern       = regexp.MustCompile(`(?m)^\s*name\s*=\s*["']([^"']+)`)
+	cargoBinPathPattern       = regexp.MustCompile(`(?m)^\s*path\s*=\s*["']([^"']+)`)
+	cargoMembersPattern       = regexp.MustCompile(`(?m)^\s*members\s*=\s*\[([^\]]*)`)
+	cargoDefaultTargetPattern = regexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
 )
 
 // detectCargo returns the command that runs the binary of a Cargo package or workspace. Rust has no
 // convention for choosing the port, so the supervisor detects the port that the program opens.
 func detectCargo(pr project) (*startCommand, error) {
 	const name = "Cargo.toml"
-	manifest := tomlComment.ReplaceAllString(pr.readFile(name), "")
+	manifest := tomlCommentPattern.ReplaceAllString(pr.readFile(name), "")
 	binaries := pr.cargoBinaries(".")
-	if len(binaries) == 1 || cargoHasDefault.MatchString(manifest) {
+	if len(binaries) == 1 || cargoDefaultTargetPattern.MatchString(manifest) {
 		return &startCommand{argv: []string{"cargo", "run"}, detectedFrom: name}, nil
 	}
 	memberDirByBinary := map[string]string{} // the directory of each binary's workspace member
-	members := cargoMembers.FindStringSubmatch(manifest)
+	members := cargoMembersPattern.FindStringSubmatch(manifest)
 	if len(binaries) == 0 && members != nil {
-		for _, pattern := range tomlString.FindAllStringSubmatch(members[1], maxDirEntries) {
+		for _, pattern := range tomlStringPattern.FindAllStringSubmatch(members[1], maxDirEntries) {
 			for _, dir := range pr.glob(pattern[1]) {
 				for _, binary := range pr.cargoBinaries(dir) {
 					binaries, memberDirByBinary[binary] = append(binaries, binary), dir
@@ -45,11 +46,11 @@ func detectCargo(pr project) (*startCommand, error) {
 	binary, ok := chooseServerBinary(binaries, path.Base(pr.dir))
 	if !ok {
 		return nil, fmt.Errorf("%s has several binaries (%s): choose one, as in `slimfaas up -- cargo run --bin %s`",
-			name, joinFirstNames(binaries), binaries[0])
+			name, joinTruncated(binaries), binaries[0])
 	}
 	command := []string{"cargo", "run", "--bin", binary}
 	// Without --manifest-path, Cargo would look only in the root package.
-	if dir := memberDirByBinary[binary]; dir != "" && cargoPackage.MatchString(manifest) {
+	if dir := memberDirByBinary[binary]; dir != "" && cargoPackageNamePattern.MatchString(manifest) {
 		command = append(command, "--manifest-path", path.Join(dir, name))
 	}
 	return &startCommand{argv: command, detectedFrom: name}, nil
@@ -68,20 +69,22 @@ func chooseServerBinary(names []string, projectName string) (string, bool) {
 
 // cargoBinaries returns the names of the binary targets of the package in dir.
 func (pr project) cargoBinaries(dir string) []string {
-	manifest := tomlComment.ReplaceAllString(pr.readFile(path.Join(dir, "Cargo.toml")), "")
-	pkg := cargoPackage.FindStringSubmatch(manifest)
+	manifest := tomlCommentPattern.ReplaceAllString(pr.readFile(path.Join(dir, "Cargo.toml")), "")
+	pkg := cargoPackageNamePattern.FindStringSubmatch(manifest)
 	if pkg == nil {
 		return nil
 	}
 	var names, declaredSources []string
-	for _, table := range cargoBin.FindAllStringSubmatch(manifest, maxDirEntries) {
-		if m := cargoBinName.FindStringSubmatch(table[1]); m != nil {
+	for _, table := range cargoBinTablePattern.FindAllStringSubmatch(manifest, maxDirEntries) {
+		if m := cargoBinNamePattern.FindStringSubmatch(table[1]); m != nil {
 			names = append(names, m[1])
 		}
-		if m := cargoBinPath.FindStringSubmatch(table[1]); m != nil {
+		if m := cargoBinPathPattern.FindStringSubmatch(table[1]); m != nil {
 			declaredSources = append(declaredSources, path.Join(dir, m[1]))
 		}
 	}
+	// Cargo also builds a binary from each source file in a conventional place that no [[bin]] table
+	// declares.
 	addIfImplicitBinary := func(name, source string) {
 		if pr.hasFile(source) && !slices.Contains(declaredSources, source) && !slices.Contains(names, name) {
 			names = append(names, name)

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	commandSeparator     = regexp.MustCompile(`[&|;\n]+`)
-	envAssignmentPattern = regexp.MustCompile(`^\w+=`)
+	commandSeparatorPattern = regexp.MustCompile(`[&|;\n]+`)
+	envAssignmentPattern    = regexp.MustCompile(`^\w+=`)
 )
 
 // scriptCommands splits a script of package.json into its commands, without leading variables and launchers
@@ -23,13 +23,15 @@ func (p packageJSON) scriptCommands(script string) []string {
 	return p.appendCommands(nil, script, map[string]bool{})
 }
 
+// appendCommands appends the commands of a script and of its "pre" script, as described for scriptCommands.
+// seenScripts stops the recursion when scripts call each other.
 func (p packageJSON) appendCommands(commands []string, script string, seenScripts map[string]bool) []string {
 	if seenScripts[script] || asString(p.Scripts[script]) == "" {
 		return commands
 	}
 	seenScripts[script] = true
 	commands = p.appendCommands(commands, "pre"+script, seenScripts)
-	for _, command := range commandSeparator.Split(asString(p.Scripts[script]), -1) {
+	for _, command := range commandSeparatorPattern.Split(asString(p.Scripts[script]), -1) {
 		words := strings.Fields(strings.NewReplacer(`"`, "", `'`, "").Replace(command))
 		for len(words) > 0 &&
 			(envAssignmentPattern.MatchString(words[0]) ||
@@ -59,7 +61,8 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 			words = words[1:]
 		}
 		if len(words) == 2 && asString(p.Scripts[words[1]]) != "" {
-			// further arguments could select the script of another package
+			// Accept only the script's name, because further arguments could select the script of another
+			// package.
 			return words[1:]
 		}
 	case "run-p", "run-s", "npm-run-all":
@@ -75,10 +78,13 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 }
 
 var (
+	// assetToolPattern matches commands that compile assets and never serve them.
 	assetToolPattern = regexp.MustCompile(
 		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|` +
 			`parcel (?:watch|build))(?:[ @]|$)`)
-	bundlerPattern      = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
+	// bundlerPattern matches bundlers, which serve only with an argument or a plugin for that.
+	bundlerPattern = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
+	// serverPluginPattern matches the names of dependencies that can make a bundler start a server.
 	serverPluginPattern = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
 )
 
@@ -109,14 +115,20 @@ var productionServers = []struct {
 
 var (
 	// mayBuildPattern matches a command that could create the build, or make the next command look for it elsewhere.
-	mayBuildPattern    = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
-	nextStartPattern   = regexp.MustCompile(`\bnext start\b(.*)`)
-	routerServePattern = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
-	nodeFilePattern    = regexp.MustCompile(
+	mayBuildPattern = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
+	// nextStartPattern captures the arguments of `next start`.
+	nextStartPattern = regexp.MustCompile(`\bnext start\b(.*)`)
+	// reactRouterServePattern captures the build that `react-router-serve` or `remix-serve` is given.
+	reactRouterServePattern = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
+	// nodeRunsFilePattern captures the file in a command such as `node dist/server.js`.
+	nodeRunsFilePattern = regexp.MustCompile(
 		`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
+	// frameworkBuildPattern captures the framework in a command such as `next build`.
 	frameworkBuildPattern = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
 	nextImportPattern     = regexp.MustCompile(`['"]next['"]`)
-	nextDistDirPattern    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
+	// nextDistDirPattern matches Next.js's setting for the build directory, and captures it if it is a
+	// literal.
+	nextDistDirPattern = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
 )
 
 // startScriptNeedsMissingBuild reports whether the start script of a web framework serves a production build
@@ -133,12 +145,13 @@ func (pr project) startScriptNeedsMissingBuild(p packageJSON) bool {
 	return false
 }
 
+// commandNeedsMissingBuild is like startScriptNeedsMissingBuild, for one command of the start script.
 func (pr project) commandNeedsMissingBuild(p packageJSON, command string) bool {
 	if m := nextStartPattern.FindStringSubmatch(command); m != nil {
 		// An argument may be the project's directory.
 		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), pr.hasNextBuild)
 	}
-	if m := routerServePattern.FindStringSubmatch(command); m != nil {
+	if m := reactRouterServePattern.FindStringSubmatch(command); m != nil {
 		return !pr.exists(m[1])
 	}
 	for _, server := range productionServers {
@@ -146,7 +159,7 @@ func (pr project) commandNeedsMissingBuild(p packageJSON, command string) bool {
 			return !slices.ContainsFunc(server.buildDirs, pr.exists) && !pr.hasCustomBuildDir(command)
 		}
 	}
-	file := nodeFilePattern.FindStringSubmatch(command)
+	file := nodeRunsFilePattern.FindStringSubmatch(command)
 	framework := frameworkBuildPattern.FindStringSubmatch(asString(p.Scripts["build"]))
 	if file == nil || framework == nil || path.IsAbs(file[1]) {
 		return false

@@ -22,7 +22,7 @@ const (
 
 // writerEvidence is what the operating system reveals about the writer of a file.
 type writerEvidence struct {
-	isAvailable        bool // false if the system provides no evidence
+	hasEvidence        bool // false if the system provides no evidence
 	openForWriting     bool // a process of the application has the file open for writing
 	appWroteJustBefore bool // the application wrote something just before the change
 }
@@ -31,7 +31,8 @@ type writerEvidence struct {
 type classifier struct {
 	dir     string
 	monitor writeMonitor
-	// by file that triggered the last restart: how many restarts in a row changed it
+	// consecutiveRestarts has an entry for each file that triggered the last restart. It counts how many
+	// restarts in a row were followed by another change of that file.
 	consecutiveRestarts map[string]int
 	lastRestartAt       time.Time              // when a change last triggered a restart
 	writtenAtEveryStart map[string]bool        // files that change at every start
@@ -47,24 +48,24 @@ func newClassifier(o Options) *classifier {
 }
 
 // sampleWrites records the application's write counters, as a baseline for later changes.
-func (c *classifier) sampleWrites() { c.monitor.recordSample(time.Now()) }
+func (c *classifier) sampleWrites() { c.monitor.recordWriteCounters(time.Now()) }
 
 // recordRestartTrigger notes the files whose change is about to restart the application.
 func (c *classifier) recordRestartTrigger(names []string, now time.Time) {
-	streaks := make(map[string]int, len(names))
+	restartCounts := make(map[string]int, len(names))
 	for _, name := range names {
-		streaks[name] = 0
+		restartCounts[name] = 0
 		if restartCount, wasReported := c.consecutiveRestarts[name]; wasReported &&
 			now.Sub(c.lastRestartAt) < restartWindow {
-			streaks[name] = restartCount + 1
+			restartCounts[name] = restartCount + 1
 		}
 	}
-	c.consecutiveRestarts, c.lastRestartAt = streaks, now
+	c.consecutiveRestarts, c.lastRestartAt = restartCounts, now
 }
 
 // rememberFingerprint records a checksum of the end of a recently modified data file, so that isAppWrite can
-// recognize a later append. The kernel's counter of dirtied pages misses an append to a page that is still
-// dirty.
+// recognize a later append. Appends need this because the kernel counts a write only when it dirties a clean
+// page (see ioCounters), and a recently written page may still be dirty.
 func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay ||
 		sourceFilePattern.MatchString(info.Name()) {
@@ -88,6 +89,7 @@ func (c *classifier) isAppWrite(name string, now time.Time) bool {
 	path := filepath.Join(c.dir, name)
 	info, err := os.Lstat(path)
 	if err != nil {
+		// The file is gone, so whether its pages were dirty (the false argument) does not matter.
 		return c.writtenByApp[name] ||
 			evidencePointsToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, false), c.writtenAtEveryStart[name])
 	}
@@ -106,16 +108,17 @@ func (c *classifier) isAppWrite(name string, now time.Time) bool {
 }
 
 // evidencePointsToApp reports whether the evidence points to the application as the writer of the named file.
-func evidencePointsToApp(name string, e writerEvidence, writtenAtStart bool) bool {
+// writtenAtEveryStart tells whether the file is known to change whenever the application starts.
+func evidencePointsToApp(name string, e writerEvidence, writtenAtEveryStart bool) bool {
 	switch {
 	case e.openForWriting:
 		return true
 	case sourceFilePattern.MatchString(name):
 		// A recent write by the application is not enough evidence for a source file: the user may have saved
 		// it while the application was writing another file.
-		return e.appWroteJustBefore && writtenAtStart
-	case e.isAvailable:
+		return e.appWroteJustBefore && writtenAtEveryStart
+	case e.hasEvidence:
 		return e.appWroteJustBefore
 	}
-	return writtenAtStart
+	return writtenAtEveryStart
 }

@@ -8,25 +8,25 @@ import (
 func TestAttributeToApp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name           string
-		writtenAtStart bool
-		e              writerEvidence
-		wantByApp      bool
+		fileName            string
+		writtenAtEveryStart bool
+		evidence            writerEvidence
+		wantByApp           bool
 	}{
-		{"app.py", false, writerEvidence{isAvailable: true}, false},
+		{"app.py", false, writerEvidence{hasEvidence: true}, false},
 		// the user saves it during a request
-		{"app.py", false, writerEvidence{isAvailable: true, appWroteJustBefore: true}, false},
-		{"app.py", true, writerEvidence{isAvailable: true, appWroteJustBefore: true}, true},
-		{"app.py", true, writerEvidence{isAvailable: true}, false}, // written at start, but this time by the user
+		{"app.py", false, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, false},
+		{"app.py", true, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, true},
+		{"app.py", true, writerEvidence{hasEvidence: true}, false}, // written at start, but this time by the user
 		{"app.py", true, writerEvidence{}, false},
-		{"page.html", false, writerEvidence{isAvailable: true, openForWriting: true}, true},
-		{"data.json", false, writerEvidence{isAvailable: true, appWroteJustBefore: true}, true},
-		{"data.json", false, writerEvidence{isAvailable: true}, false},
+		{"page.html", false, writerEvidence{hasEvidence: true, openForWriting: true}, true},
+		{"data.json", false, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, true},
+		{"data.json", false, writerEvidence{hasEvidence: true}, false},
 		{"data.json", false, writerEvidence{}, false},
 		{"data.json", true, writerEvidence{}, true},
 	} {
-		if got := evidencePointsToApp(c.name, c.e, c.writtenAtStart); got != c.wantByApp {
-			t.Errorf("%s, learned %t, %+v: %t", c.name, c.writtenAtStart, c.e, got)
+		if got := evidencePointsToApp(c.fileName, c.evidence, c.writtenAtEveryStart); got != c.wantByApp {
+			t.Errorf("%s, learned %t, %+v: %t", c.fileName, c.writtenAtEveryStart, c.evidence, got)
 		}
 	}
 }

@@ -11,8 +11,8 @@ const fingerprintBytes = 512
 
 // fingerprint identifies the end of a file, to tell an append from a rewrite.
 type fingerprint struct {
-	size     int64
-	checksum uint32
+	size     int64  // of the whole file
+	checksum uint32 // CRC-32 of its last fingerprintBytes bytes
 }
 
 // takeFingerprint returns the fingerprint that a regular file would have if it ended after size bytes, or the

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	ignoreFile = ".gitignore"
+	gitignoreFileName = ".gitignore"
 	// maxIgnoreFileBytes is far above the size of any handwritten .gitignore.
 	maxIgnoreFileBytes = 1 << 20
 )
@@ -36,9 +36,10 @@ func newIgnoreRules(dir string) *ignoreRules {
 	}
 	r := &ignoreRules{dir: dir, gitMatcher: gitignore.New(root, gitignore.MaxIgnoreFileSize(maxIgnoreFileBytes))}
 	r.repoPrefix, _ = filepath.Rel(root, dir) // cannot fail: root contains dir
-	for at := range r.repoPrefix {
-		if os.IsPathSeparator(r.repoPrefix[at]) {
-			r.gitMatcher.AddFromFile(filepath.Join(root, r.repoPrefix[:at], ignoreFile), filepath.ToSlash(r.repoPrefix[:at]))
+	for i := range r.repoPrefix {
+		if os.IsPathSeparator(r.repoPrefix[i]) {
+			r.gitMatcher.AddFromFile(filepath.Join(root, r.repoPrefix[:i], gitignoreFileName),
+				filepath.ToSlash(r.repoPrefix[:i]))
 		}
 	}
 	return r
@@ -48,7 +49,7 @@ func newIgnoreRules(dir string) *ignoreRules {
 func (r *ignoreRules) loadGitignore(name string) {
 	if repoRelativeDir := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); repoRelativeDir != "." {
 		// the root's file is already loaded
-		r.gitMatcher.AddFromFile(filepath.Join(r.dir, name, ignoreFile), repoRelativeDir)
+		r.gitMatcher.AddFromFile(filepath.Join(r.dir, name, gitignoreFileName), repoRelativeDir)
 	}
 }
 
@@ -66,9 +67,10 @@ var dependencyDirs = map[string]bool{
 func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	base := filepath.Base(name)
 	if isDir {
-		if dependencyDirs[base] || strings.HasPrefix(base, ".") { // .git, .venv, .next, .idea, .slimfaas
+		if dependencyDirs[base] || strings.HasPrefix(base, ".") { // dot directories belong to tools: .git, .venv, .next
 			return true
 		}
+		// pyvenv.cfg marks a Python virtual environment, whatever its name.
 		if _, err := os.Stat(filepath.Join(r.dir, name, "pyvenv.cfg")); err == nil {
 			return true
 		}

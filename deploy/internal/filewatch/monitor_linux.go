@@ -50,9 +50,9 @@ type writeMonitor struct {
 // sample holds the application's counters at one moment.
 type sample struct {
 	takenAt        time.Time
-	counters       map[int]ioCounters
-	fileSizes      map[string]int64 // sizes of the files that the application has open or logs to
-	outputLogSizes map[string]int64 // sizes of the files to which the supervisor copies its stdout and stderr
+	counters       map[int]ioCounters // by pid
+	fileSizes      map[string]int64   // sizes of the files that the application has open or logs to
+	outputLogSizes map[string]int64   // sizes of the files to which the supervisor copies its stdout and stderr
 }
 
 func newWriteMonitor(o Options) writeMonitor {
@@ -62,6 +62,8 @@ func newWriteMonitor(o Options) writeMonitor {
 	}
 }
 
+// countsDirtiedPages reports whether the file system of dir is known to count the page-cache bytes that a
+// process dirties, in write_bytes of /proc/PID/io.
 func countsDirtiedPages(dir string) bool {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {
@@ -75,16 +77,17 @@ func countsDirtiedPages(dir string) bool {
 	return false // for example tmpfs, ZFS, and directories shared with a virtual machine
 }
 
-// trackLog notes a log file, whose growth explains some of the application's writes from now on.
-func (w *writeMonitor) trackLog(path string) {
+// trackAppLogFile notes a log file of the application. From now on, writes that its growth explains do not
+// count as evidence that the application changed another file.
+func (w *writeMonitor) trackAppLogFile(path string) {
 	if len(w.appLogFiles) >= maxLogFiles {
 		clear(w.appLogFiles) // logs that are still in use are added again when they next change
 	}
 	w.appLogFiles[path] = true
 }
 
-// recordSample takes a sample and appends it to the history.
-func (w *writeMonitor) recordSample(now time.Time) {
+// recordWriteCounters takes a sample and appends it to the history.
+func (w *writeMonitor) recordWriteCounters(now time.Time) {
 	w.refreshProcesses(now, maxProcessListAgeOnSample)
 	w.samples = append(w.samples[max(0, len(w.samples)-maxSamples):],
 		w.takeSampleAfterOutputFlush(w.sampleBefore(now), ""))
@@ -124,8 +127,9 @@ func (w *writeMonitor) takeSample() sample {
 	return s
 }
 
-// takeSampleAfterOutputFlush is like takeSample, but waits briefly if output that the application has printed
-// since the sample before may not have reached the supervisor's log yet.
+// takeSampleAfterOutputFlush is like takeSample, but waits briefly if some of what the application has
+// printed since before was taken may not have reached the supervisor's log yet. path is the changed file that
+// is being classified, or "" for a periodic sample.
 func (w *writeMonitor) takeSampleAfterOutputFlush(before sample, path string) sample {
 	s := w.takeSample()
 	for range sampleAttempts {
@@ -149,25 +153,25 @@ func fileSizes(paths []string) map[string]int64 {
 }
 
 // evidenceFor returns the evidence about the writer of a file that has just changed. mayBeInDirtyPages means
-// that the write may have touched only pages that were already dirty, which the kernel does not count for any
-// process.
+// that the write may have touched only pages that were already dirty, so that the application may be the
+// writer although its bytesDirtied counter did not grow.
 func (w *writeMonitor) evidenceFor(path string, now time.Time, mayBeInDirtyPages bool) writerEvidence {
 	w.refreshProcesses(now, maxProcessListAgeOnChange)
 	if w.openFiles[path] {
-		return writerEvidence{isAvailable: true, openForWriting: true}
+		return writerEvidence{hasEvidence: true, openForWriting: true}
 	}
 	var stat syscall.Stat_t
 	if syscall.Lstat(path, &stat) != nil {
 		// The file was deleted. The counters cannot show by whom, so attribute it to the application if that
 		// has just written anything.
 		return writerEvidence{
-			isAvailable: true, appWroteJustBefore: activityBetween(w.sampleBefore(now), w.takeSample(), path).isActive(),
+			hasEvidence: true, appWroteJustBefore: activityBetween(w.sampleBefore(now), w.takeSample(), path).mayHaveWritten(),
 		}
 	}
 	if stat.Size == 0 && len(w.pids) > 0 {
 		// An empty file may just have been truncated by an open call that /proc does not show yet, so assume
 		// that the application did it. If the user did, the write that follows causes another event.
-		return writerEvidence{isAvailable: true, appWroteJustBefore: true}
+		return writerEvidence{hasEvidence: true, appWroteJustBefore: true}
 	}
 	changedAt := time.Unix(stat.Ctim.Unix())
 	if modifiedAt := time.Unix(stat.Mtim.Unix()); modifiedAt.Before(changedAt) && changedAt.Sub(modifiedAt) < time.Second {
@@ -177,12 +181,12 @@ func (w *writeMonitor) evidenceFor(path string, now time.Time, mayBeInDirtyPages
 	a := activityBetween(before, w.takeSampleAfterOutputFlush(before, path), path)
 	mustDirtyPages := w.fsCountsDirtyPages && !mayBeInDirtyPages
 	return writerEvidence{
-		isAvailable:        true,
+		hasEvidence:        true,
 		appWroteJustBefore: a.processExited || a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages),
 	}
 }
 
-// sampleBefore returns the last sample that was certainly taken before a change.
+// sampleBefore returns the last sample that was certainly taken before a change, or else the oldest sample.
 func (w *writeMonitor) sampleBefore(changedAt time.Time) sample {
 	var before sample
 	for i, s := range w.samples {
@@ -201,7 +205,7 @@ type activity struct {
 	bytesPrinted  int64 // stdout and stderr, which are included in bytesWritten
 }
 
-func (a activity) isActive() bool { return a.processExited || a.bytesWritten > 0 }
+func (a activity) mayHaveWritten() bool { return a.processExited || a.bytesWritten > 0 }
 
 // activityBetween compares two samples, to classify a change of the file at path. A process that appears only
 // in the second sample wrote all of its bytes in between.

@@ -17,7 +17,8 @@ func TestDelayedEventIsClassifiedByChangeTime(t *testing.T) {
 		{takenAt: at(300), counters: afterWrite}, {takenAt: at(400), counters: afterWrite},
 	}}
 	for changedAtMs, want := range map[int64]bool{150: true, 210: true, 250: false, 450: false} {
-		if got := activityBetween(w.sampleBefore(at(changedAtMs)), sample{counters: afterWrite}, "").isActive(); got != want {
+		if got := activityBetween(w.sampleBefore(at(changedAtMs)), sample{counters: afterWrite},
+			"").mayHaveWritten(); got != want {
 			t.Errorf("change at %d ms: attributed to the application = %t", changedAtMs, got)
 		}
 	}
@@ -28,7 +29,7 @@ func TestJustExitedProcessCountsAsWriter(t *testing.T) {
 		samples: []sample{{takenAt: time.UnixMilli(0), counters: map[int]ioCounters{7: {}}}, {takenAt: time.UnixMilli(100)}},
 	}
 	isAttributedToApp := func(ms int64) bool {
-		return activityBetween(w.sampleBefore(time.UnixMilli(ms)), sample{}, "").isActive()
+		return activityBetween(w.sampleBefore(time.UnixMilli(ms)), sample{}, "").mayHaveWritten()
 	}
 	if !isAttributedToApp(50) || isAttributedToApp(150) {
 		t.Error("only a change before the process exited may be attributed to it")

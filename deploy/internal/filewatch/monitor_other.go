@@ -10,8 +10,13 @@ type writeMonitor struct{}
 
 func newWriteMonitor(Options) writeMonitor { return writeMonitor{} }
 
-func (*writeMonitor) recordSample(time.Time) {}
+// recordWriteCounters does nothing. On Linux, it records how many bytes the application has written so far.
+func (*writeMonitor) recordWriteCounters(time.Time) {}
 
-func (*writeMonitor) trackLog(string) {}
+// trackAppLogFile does nothing. On Linux, it notes a log file of the application, so that logging is not
+// mistaken for a write to another file.
+func (*writeMonitor) trackAppLogFile(string) {}
 
+// evidenceFor returns no evidence about who changed a file. On Linux, it takes the file's path, the current
+// time, and whether the write may be missing from the kernel's count of dirtied pages.
 func (*writeMonitor) evidenceFor(string, time.Time, bool) writerEvidence { return writerEvidence{} }

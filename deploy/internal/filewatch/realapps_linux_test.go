@@ -17,15 +17,15 @@ import (
 
 // realApp is an application that writes files when it serves a request.
 type realApp struct {
-	precondition string // shell command that fails if a dependency is not installed
-	files        map[string]string
-	prepare      string // shell command that runs before watching starts
-	command      string // listens on $PORT
+	dependencyCheck string // shell command that fails if a dependency is not installed
+	files           map[string]string
+	setupCommand    string // shell command that runs before watching starts
+	serverCommand   string // listens on $PORT
 }
 
 var realApps = map[string]realApp{
 	"Flask with SQLite": {
-		precondition: "python3 -c 'import flask'",
+		dependencyCheck: "python3 -c 'import flask'",
 		files: map[string]string{"app.py": `import os, sqlite3
 from flask import Flask
 
@@ -45,10 +45,10 @@ def visit():
 
 app.run(port=int(os.environ["PORT"]))
 `},
-		command: "python3 app.py; :",
+		serverCommand: "python3 app.py; :",
 	},
 	"node with uploads and a log": {
-		precondition: "command -v node",
+		dependencyCheck: "command -v node",
 		files: map[string]string{"server.js": `const fs = require('node:fs')
 let calls = 0
 fs.mkdirSync('uploads', { recursive: true })
@@ -61,10 +61,10 @@ require('node:http').createServer((req, res) => {
   })
 }).listen(process.env.PORT, '127.0.0.1')
 `},
-		command: "node server.js; :",
+		serverCommand: "node server.js; :",
 	},
 	"node that logs all the time": {
-		precondition: "command -v node",
+		dependencyCheck: "command -v node",
 		files: map[string]string{"rows.csv": "id\n", "server.js": `const fs = require('node:fs')
 const log = fs.openSync('server.log', 'a')
 setInterval(() => {
@@ -79,12 +79,12 @@ require('node:http').createServer((req, res) => {
   res.end('ok')
 }).listen(process.env.PORT, '127.0.0.1')
 `},
-		command: "node server.js; :",
+		serverCommand: "node server.js; :",
 	},
 	"Django that migrates when it starts": {
-		precondition: "python3 -c 'import django' && command -v django-admin",
-		prepare:      "django-admin startproject mysite .",
-		command:      "python3 manage.py migrate; python3 manage.py runserver --noreload $PORT",
+		dependencyCheck: "python3 -c 'import django' && command -v django-admin",
+		setupCommand:    "django-admin startproject mysite .",
+		serverCommand:   "python3 manage.py migrate; python3 manage.py runserver --noreload $PORT",
 	},
 }
 
@@ -98,12 +98,12 @@ func TestRealApplications(t *testing.T) {
 	for name, app := range realApps {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if exec.CommandContext(t.Context(), "sh", "-c", app.precondition).Run() != nil {
-				t.Skipf("`%s` fails here", app.precondition)
+			if exec.CommandContext(t.Context(), "sh", "-c", app.dependencyCheck).Run() != nil {
+				t.Skipf("`%s` fails here", app.dependencyCheck)
 			}
 			var shellPID atomic.Int64
 			p := newProject(t, app.files)
-			p.runShell(app.prepare)
+			p.runShell(app.setupCommand)
 			p.outputLog = filepath.Join(t.TempDir(), "output")
 			out, err := os.Create(p.outputLog)
 			if err != nil {
@@ -112,7 +112,7 @@ func TestRealApplications(t *testing.T) {
 			defer out.Close()
 			p.startWatch(func() []int { return []int{int(shellPID.Load())} }) // a shell, which starts the others
 			port := freePort(t)
-			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.command)
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.serverCommand)
 			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 			pipe := struct{ io.Writer }{out} // hides the file, so that the output goes through a pipe as under a supervisor
@@ -132,7 +132,7 @@ func TestRealApplications(t *testing.T) {
 			url := "http://127.0.0.1:" + port
 			testkit.Eventually(t, 6*reportTimeout, "the application answers", func() bool { return httpGet(t, url) == nil })
 			ignoredCount, detectedCount := 0, 0
-			falseReports := p.drainReports() // its startup counts as one request
+			falseReports := p.drainReports() // reports during startup count as one misclassified request
 			if len(falseReports) > 0 {
 				ignoredCount--
 			}

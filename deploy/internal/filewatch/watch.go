@@ -119,7 +119,8 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 			if err := w.rebuildWatches(); err != nil { // events were lost in the overflow
 				return err
 			}
-			w.addPending(w.dir, true)
+			// Which files changed is unknown, so report the directory itself, as one that already existed.
+			w.addPendingChange(w.dir, true)
 			debounce.Reset(debounceDelay)
 		case e, ok := <-w.notifier.Events:
 			if !ok {
@@ -161,7 +162,7 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 		return nil
 	}
 	if generatedFilePattern.MatchString(name) {
-		w.classifier.monitor.trackLog(e.Name)
+		w.classifier.monitor.trackAppLogFile(e.Name)
 	}
 	info, err := os.Lstat(e.Name)
 	isDir := err == nil && info.IsDir()
@@ -173,9 +174,10 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 			return nil
 		}
 		// Files may have been created in the new directory before it was watched, so report those that exist.
+		// The true argument marks them as newly created.
 		return w.watchTree(name, func(file string) { w.handleFileChange(file, true) })
 	}
-	if filepath.Base(name) == ignoreFile {
+	if filepath.Base(name) == gitignoreFileName {
 		if err := w.rebuildWatches(); err != nil {
 			return err
 		}
@@ -192,10 +194,11 @@ func (w *watcher) handleFileChange(name string, created bool) {
 		delete(w.pendingChanges, name)
 		return
 	}
-	w.addPending(name, !created)
+	w.addPendingChange(name, !created)
 }
 
-func (w *watcher) addPending(name string, existed bool) {
+// addPendingChange queues a file for the next report. existed tells whether it existed before the change.
+func (w *watcher) addPendingChange(name string, existed bool) {
 	w.lastChangeAt = time.Now()
 	if len(w.pendingChanges) == 0 {
 		w.firstChangeAt = w.lastChangeAt
@@ -241,13 +244,13 @@ func (w *watcher) watchTree(name string, onFile func(file string)) error {
 		w.watchedDirs[path] = true
 		if len(w.watchedDirs) > maxDirs {
 			return fmt.Errorf(
-				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxDirs, ignoreFile,
+				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxDirs, gitignoreFileName,
 			)
 		}
 		if err := w.notifier.Add(path); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMFILE) {
 			return fmt.Errorf(
 				"this system lets nobody watch more files (%w): name folders in %s that no person writes", err,
-				ignoreFile,
+				gitignoreFileName,
 			)
 		} else if err != nil {
 			continue // it is missing or unreadable

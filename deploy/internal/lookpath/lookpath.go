@@ -59,6 +59,7 @@ func findOwnExecutable() string {
 	return ""
 }
 
+// checkExecutable returns an error unless path is a file with an execute permission.
 func checkExecutable(path string) error {
 	info, err := os.Stat(path)
 	switch {

@@ -54,7 +54,7 @@ func Handler(dir string) http.Handler {
 		}
 		defer func() { _ = root.Close() }()
 		fsys := siteFS{dir: dir, root: root}
-		w.Header().Set("Cache-Control", "no-cache") // make browsers revalidate
+		w.Header().Set("Cache-Control", "no-cache") // make browsers revalidate their cached copy, so that edits show at once
 		name := strings.TrimPrefix(path.Clean("/"+r.URL.Path), "/")
 		if _, err := fs.Stat(fsys, cmp.Or(name, ".")); errors.Is(err, fs.ErrNotExist) && fsys.serveNotFoundPage(w) {
 			return
@@ -123,7 +123,8 @@ func isHidden(name string) bool {
 		slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return strings.HasPrefix(part, ".") })
 }
 
-// resolvesToHidden reports whether name resolves to a hidden path through symbolic links.
+// resolvesToHidden reports whether name resolves to a hidden path through symbolic links. To be safe, it also
+// returns true if name cannot be resolved.
 func (s siteFS) resolvesToHidden(name string) bool {
 	resolvedRoot, err := filepath.EvalSymlinks(s.dir)
 	if err != nil {
@@ -137,7 +138,8 @@ func (s siteFS) resolvesToHidden(name string) bool {
 	return err != nil || isHidden(filepath.ToSlash(relative))
 }
 
-// serveNotFoundPage responds with the site's 404 page, and reports whether it has one.
+// serveNotFoundPage responds with the site's 404 page, and reports whether it did. It writes nothing if the
+// site has no such page.
 func (s siteFS) serveNotFoundPage(w http.ResponseWriter) bool {
 	file, err := s.openExact(notFoundPage)
 	if err != nil {

@@ -31,13 +31,13 @@ QUEUE_*, SCALER_* and LOG_* of the environment reach the programs of that name. 
 false) overrides cluster.tls of the manifest: links between the programs are then mutual TLS, with
 certificates made in the state directory.`
 
-// options holds the command-line flags of `local`.
+// options holds the command-line flags of `local`, and the arguments of New.
 type options struct {
-	files         []string
+	manifestFiles []string
 	envFiles      []string
 	stateDirFlag  string
 	noRestart     bool
-	clean         bool
+	cleanState    bool
 	environ       []string
 	programSource ProgramSource
 }
@@ -58,14 +58,14 @@ func New(environ []string, programs ProgramSource) *cobra.Command {
 		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.HelpGroupSystem,
 	}
 	flags := c.PersistentFlags()
-	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
+	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
 	flags.StringVar(&o.stateDirFlag, "state", "", "state directory (default: state.directory of the manifest)")
 	up := &cobra.Command{Use: "up", Short: "Run it in the foreground until Ctrl-C"}
 	for _, c := range []*cobra.Command{c, up} {
 		c.Flags().BoolVar(&o.noRestart, "no-restart", false, "what dies stays dead, functions too")
-		c.Flags().BoolVar(&o.clean, "clean", false, "forget data, logs, ports and secrets of the state directory first")
+		c.Flags().BoolVar(&o.cleanState, "clean", false, "forget data, logs, ports and secrets of the state directory first")
 		c.Args = noArgs
 		c.RunE = func(c *cobra.Command, _ []string) error {
 			m, err := o.readManifest()
@@ -91,6 +91,7 @@ func New(environ []string, programs ProgramSource) *cobra.Command {
 	return c
 }
 
+// noArgs rejects positional arguments. If c has subcommands, it reports the argument as an unknown command.
 func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 && c.HasSubCommands() {
 		return cli.UnknownCommandError(c, args[0])
@@ -117,7 +118,7 @@ func splitFileList(files []string) []string {
 }
 
 func (o *options) readManifest() (*manifest.Manifest, error) {
-	return ReadManifest(o.files, o.envFiles, o.environ)
+	return ReadManifest(o.manifestFiles, o.envFiles, o.environ)
 }
 
 // DefaultFile is the manifest that is read if none is named.
@@ -207,34 +208,35 @@ func (o *options) validate(c *cobra.Command) error {
 // missingProgramWarnings returns a warning for each program or working directory of the manifest that does not exist
 // here. A manifest that was copied from another machine often has such paths.
 func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []string) {
-	check := func(key string, command []string, dir string, environment map[string]string) {
-		if len(command) == 0 { // a function with a debugUrl
+	warnIfMissing := func(key string, command []string, dir string, environment map[string]string) {
+		if len(command) == 0 { // a function with a debugUrl, which the user starts, needs no command
 			return
 		}
 		env := slices.Clone(o.environ)
 		for name, value := range environment {
 			env = append(env, name+"="+value)
 		}
+		// The zeros expand dir for the first replica, and leave {port} as it is.
 		if _, err := lookpath.FindExecutable(command, manifest.Expand(dir, 0, 0), env); err != nil {
 			warnings = append(warnings, key+": "+err.Error())
 		}
 	}
 	for i := range m.Functions {
 		f := &m.Functions[i]
-		check("functions."+f.Name, f.Command, f.Dir, f.Environment)
+		warnIfMissing("functions."+f.Name, f.Command, f.Dir, f.Environment)
 	}
 	for i := range m.Jobs {
 		j := &m.Jobs[i]
-		check("jobs."+j.Name, j.Command, j.Dir, j.Environment)
+		warnIfMissing("jobs."+j.Name, j.Command, j.Dir, j.Environment)
 	}
 	for i := range m.Processes {
 		p := &m.Processes[i]
-		check("processes."+p.Name, p.Command, p.Dir, p.Environment)
+		warnIfMissing("processes."+p.Name, p.Command, p.Dir, p.Environment)
 	}
 	return warnings
 }
 
-// Main runs a command line of bin/local.
+// Main runs a command line of bin/local, and returns the exit status.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
 	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas"})
 	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem, Title: "Commands:"})

@@ -83,7 +83,7 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 	if o.stateDirFlag != "" {
 		return fetchStatus(ctx, o.stateDir(nil))
 	}
-	if _, err := os.Stat(DefaultFile); len(o.files) == 0 && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(DefaultFile); len(o.manifestFiles) == 0 && errors.Is(err, fs.ErrNotExist) {
 		workDir, err := os.Getwd()
 		if err != nil {
 			return wire.LocalStatus{}, fmt.Errorf("finding the working directory: %w", err)
@@ -99,7 +99,9 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		return wire.LocalStatus{}, err
 	}
 	status, err := fetchStatus(ctx, m.State.Directory)
-	if err == nil || m.Says.State { // Says.State: the manifest sets state.directory explicitly
+	// m.Says records which settings the manifest sets explicitly. If it names a state directory, the stack
+	// can be nowhere else.
+	if err == nil || m.Says.State {
 		return status, err
 	}
 	for _, stack := range FindRunningStacks(ctx, m.Dir, o.environ) { // `slimfaas up` keeps its state outside the project
@@ -110,7 +112,7 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 	return status, err
 }
 
-// hasAnyFunction reports whether the stack has one of the functions.
+// hasAnyFunction reports whether the stack has a function with the name of one of the given functions.
 func hasAnyFunction(status wire.LocalStatus, functions []manifest.Function) bool {
 	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
 		return slices.ContainsFunc(functions, func(f manifest.Function) bool { return f.Name == w.Name })
@@ -134,6 +136,8 @@ func (o *options) statusCommand() *cobra.Command {
 	return c
 }
 
+// statusRows returns the table that `status` prints: a header, the components (SlimFaas's own processes and
+// those under `processes` in the manifest), and then the workloads (the functions), with one row per replica.
 func statusRows(status wire.LocalStatus) [][]string {
 	rows := [][]string{{"PROCESS", "PID", "STATE", "ADDRESS", "DETAIL"}}
 	for _, p := range status.Components {

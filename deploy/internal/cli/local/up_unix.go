@@ -20,6 +20,7 @@ import (
 // up runs the stack in the foreground. The first SIGINT, SIGTERM or SIGHUP stops it gracefully, and the
 // second immediately.
 func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
+	// An empty binDir makes the supervisor run this executable as the edge, queue and scaler.
 	binDir := ""
 	if o.programSource == SameDirectory {
 		executable, err := os.Executable()
@@ -32,7 +33,7 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	for _, p := range m.Warnings {
 		log.Warn("manifest warning", "where", p.String())
 	}
-	// Broken lists the errors that leave the manifest usable.
+	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
 	for _, p := range m.Broken {
 		log.Warn("invalid function or job setting; the others are unaffected", "where", p.String())
 	}
@@ -42,7 +43,7 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	// Use Notify, because children would inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
-		Manifest: m, StateDir: o.stateDir(m), BinDir: binDir, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean,
+		Manifest: m, StateDir: o.stateDir(m), BinDir: binDir, Environ: o.environ, NoRestart: o.noRestart, Clean: o.cleanState,
 		ForceStopCh: forceStopCh,
 		OnReady: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(),

@@ -56,39 +56,41 @@ type commandOrigin struct{ command, sourceFile string }
 // loadApplication reads the project's manifest. If there is none, or args holds a command, it detects the
 // application instead.
 func (o *options) loadApplication(dir string, args []string) (*application, error) {
-	if o.name != "" && !manifest.IsValidFunctionName(o.name) {
-		return nil, program.UsageErrorf("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
+	if o.functionName != "" && !manifest.IsValidFunctionName(o.functionName) {
+		return nil, program.UsageErrorf("%q cannot be the name of a function: use %s",
+			o.functionName, manifest.FunctionNameRule)
 	}
 	_, err := os.Stat(filepath.Join(dir, local.DefaultFile))
-	if len(args) > 0 && len(o.files) > 0 {
+	if len(args) > 0 && len(o.manifestFiles) > 0 {
 		return nil, program.UsageErrorf("give a manifest or a command, not both")
 	}
-	if len(args) == 0 && (len(o.files) > 0 || !errors.Is(err, fs.ErrNotExist)) {
+	if len(args) == 0 && (len(o.manifestFiles) > 0 || !errors.Is(err, fs.ErrNotExist)) {
 		if o.saveManifest {
 			return nil, program.UsageErrorf("--save writes what was found without a manifest, and there is one")
 		}
-		m, err := local.ReadManifest(o.files, o.envFiles, o.environ)
+		m, err := local.ReadManifest(o.manifestFiles, o.envFiles, o.environ)
 		if err != nil {
 			return nil, err
 		}
 		a := &application{manifest: m, commandOrigins: map[string]commandOrigin{}, namesAreExplicit: true}
-		a.definitionFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.files), o.envFiles)...)
+		a.definitionFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.manifestFiles), o.envFiles)...)
 		for _, f := range m.Functions {
 			a.commandOrigins[f.Name] = commandOrigin{formatCommand(f.Command), filepath.Base(a.definitionFiles[0])}
 		}
 		return a, o.applyNameFlag(a)
 	}
-	a, err := detectApplication(o.name, dir, args, o.environ)
+	a, err := detectApplication(o.functionName, dir, args, o.environ)
 	if err != nil {
 		return nil, err
 	}
-	a.namesAreExplicit = o.name != ""
+	a.namesAreExplicit = o.functionName != ""
 	if len(args) == 0 {
 		a.definitionFiles = absolutePaths(dir, local.DefaultFile, "Procfile", "Procfile.dev")
 	}
 	return a, nil
 }
 
+// absolutePaths returns the paths with the relative ones resolved against dir.
 func absolutePaths(dir string, paths ...string) []string {
 	out := slices.Clone(paths)
 	for i, path := range out {
@@ -101,7 +103,7 @@ func absolutePaths(dir string, paths ...string) []string {
 
 // applyNameFlag renames the manifest's only function to the value of --name, if that is set.
 func (o *options) applyNameFlag(a *application) error {
-	if o.name == "" {
+	if o.functionName == "" {
 		return nil
 	}
 	if len(a.manifest.Functions) != 1 {
@@ -110,8 +112,9 @@ func (o *options) applyNameFlag(a *application) error {
 	}
 	oldName := a.manifest.Functions[0].Name
 	parts := a.manifest.Parts()
-	parts.Rename(map[string]string{oldName: o.name}, nil, nil)
-	a.commandOrigins[o.name] = a.commandOrigins[oldName]
+	// Jobs and processes keep their names, so their maps are nil.
+	parts.Rename(map[string]string{oldName: o.functionName}, nil, nil)
+	a.commandOrigins[o.functionName] = a.commandOrigins[oldName]
 	return nil
 }
 

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// backgroundFlag marks the process that `up -d` starts.
+	// backgroundFlag is the name of the hidden flag that `up -d` passes to the background process that it
+	// starts.
 	backgroundFlag = "background"
 	// maxDetachedLogBytes is the size at which the log of `up -d` is emptied.
 	maxDetachedLogBytes = 10 << 20
@@ -50,8 +51,8 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions ses
 
 // backgroundArgs returns the command line of the background process.
 func (o *options) backgroundArgs(command []string) []string {
-	args := []string{"up", "--" + backgroundFlag, "--name=" + o.name, fmt.Sprint("--watch=", o.watch)}
-	for _, file := range o.files {
+	args := []string{"up", "--" + backgroundFlag, "--name=" + o.functionName, fmt.Sprint("--watch=", o.watch)}
+	for _, file := range o.manifestFiles {
 		args = append(args, "--file="+file)
 	}
 	for _, file := range o.envFiles {
@@ -85,7 +86,8 @@ func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions sessionRe
 	return nil
 }
 
-// startCopyingLog copies the lines that are added to a log from now on. stop copies the rest and returns.
+// startCopyingLog copies to out the lines that are added to the log at path from now on. Calling stop copies
+// the remaining lines and ends the copying.
 func startCopyingLog(ctx context.Context, path string, out io.Writer) (stop func()) {
 	var offset int64
 	if info, err := os.Stat(path); err == nil {

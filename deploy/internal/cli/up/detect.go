@@ -10,10 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// detectApplication generates the manifest for the project in dir. It fails if the executable of a start
-// command is missing, because every start would fail.
+// detectApplication generates the manifest for the project in dir. If name or argv is not empty, it replaces
+// the detected function name or start command. It fails if the executable of a start command is missing,
+// because every start would fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
-	detected, err := detect.NamedApplication(name, dir, argv, environ)
+	detected, err := detect.DetectWithName(name, dir, argv, environ)
 	if err != nil {
 		return nil, program.UsageErrorf("%w", err)
 	}

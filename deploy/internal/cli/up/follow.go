@@ -91,9 +91,10 @@ func logPath(stateDir, name string) string { return filepath.Join(stateDir, "log
 
 // logFollower follows logs of a stack from the moment it is created until it is closed.
 type logFollower struct {
-	stateDir       string
-	startOffsets   map[string]int64
-	stop           func()
+	stateDir        string
+	startOffsets    map[string]int64 // by file name: the size of each log when the logFollower was created
+	cancelFollowers func()
+	// startFollowing runs followLog in a new goroutine, with the context that cancelFollowers cancels.
 	startFollowing func(path string, offset int64, onLine func(string))
 	goroutines     sync.WaitGroup
 
@@ -104,7 +105,7 @@ type logFollower struct {
 // newLogFollower returns a follower that outlives ctx: applications still print while they shut down.
 func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	f := &logFollower{stateDir: stateDir, startOffsets: logSizes(filepath.Join(stateDir, "logs")), stop: stop}
+	f := &logFollower{stateDir: stateDir, startOffsets: logSizes(filepath.Join(stateDir, "logs")), cancelFollowers: stop}
 	f.startFollowing = func(path string, offset int64, onLine func(string)) {
 		f.goroutines.Go(func() { followLog(ctx, path, offset, onLine) })
 	}
@@ -130,6 +131,6 @@ func (f *logFollower) paths() []string {
 
 // close delivers the remaining lines and stops.
 func (f *logFollower) close() {
-	f.stop()
+	f.cancelFollowers()
 	f.goroutines.Wait()
 }

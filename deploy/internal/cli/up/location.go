@@ -15,8 +15,8 @@ import (
 // runs in.
 type stackLocation struct {
 	stateDir      string
-	isShared      bool               // other projects use it too
-	stackSettings *manifest.Manifest // without functions, jobs and processes
+	isShared      bool               // true if other projects use the same stack
+	stackSettings *manifest.Manifest // the project's manifest without its functions, jobs and processes
 }
 
 // locateStack chooses the stack for a project. All projects share one stack, except those whose manifest
@@ -30,6 +30,7 @@ func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 		return stackLocation{}, err
 	}
 	settings := *m
+	// Keep only the stack's settings. The session adds the project's own parts when it joins.
 	settings.Functions, settings.Jobs, settings.Processes, settings.Warnings, settings.Broken = nil, nil, nil, nil, nil
 	location := stackLocation{stateDir: statedir.DedicatedStackDir(stateRoot, m.Dir), stackSettings: &settings}
 	projectStateDir := m.State.Directory

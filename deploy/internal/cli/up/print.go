@@ -11,7 +11,7 @@ import (
 type printer struct {
 	mu          sync.Mutex
 	out         io.Writer
-	prefixWidth int // of the name before each output line; 0 means no prefix
+	prefixWidth int // width of the name printed before each output line; 0 means no prefix
 }
 
 func newPrinter(out io.Writer) *printer { return &printer{out: out} }
@@ -69,8 +69,8 @@ func formatCommand(argv []string) string {
 	return strings.Join(argv, " ")
 }
 
-// abbreviate shortens a command to one line of at most 80 characters.
-func abbreviate(command string) string {
+// abbreviateCommand shortens a command to one line of at most 80 characters.
+func abbreviateCommand(command string) string {
 	command = strings.Join(strings.Fields(command), " ")
 	if runes := []rune(command); len(runes) > 80 {
 		return string(runes[:79]) + "…"

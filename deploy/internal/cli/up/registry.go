@@ -25,11 +25,12 @@ const (
 
 // sessionRecord is the content of a session's file.
 type sessionRecord struct {
-	ProjectDir string `json:"folder"`        // of the manifest or the application
-	WorkingDir string `json:"workingDir"`    // differs from ProjectDir with -f
+	ProjectDir string `json:"folder"`        // the directory of the manifest or the application
+	WorkingDir string `json:"workingDir"`    // where `up` was run; -f can make it differ from ProjectDir
 	LogFile    string `json:"log,omitempty"` // where a detached session writes its output
 }
 
+// openRegistry returns the current user's registry. It does not create the directory.
 func openRegistry(environ []string) (sessionRegistry, error) {
 	dir, err := statedir.Root(environ)
 	return sessionRegistry(filepath.Join(dir, "sessions")), err
@@ -82,6 +83,7 @@ func (r sessionRegistry) register(record sessionRecord) (*registration, error) {
 	return &registration{registry: r, file: file}, nil
 }
 
+// markReady records that the session has printed its URLs, which `up -d` waits for.
 func (r *registration) markReady() {
 	// The rename fails only if the state directory was deleted.
 	_ = os.Rename(r.registry.path(os.Getpid(), startingExt), r.registry.path(os.Getpid(), readyExt))

@@ -56,11 +56,14 @@ type session struct {
 // run joins the stack and stays until ctx is done or the supervisor rejects the project. It restarts a
 // supervisor that has crashed.
 func (s *session) run(ctx context.Context) error {
-	parts, err := json.Marshal(s.app.manifest.Parts())
+	// A manifest's parts are its functions, jobs and processes.
+	encodedParts, err := json.Marshal(s.app.manifest.Parts())
 	if err != nil {
 		return fmt.Errorf("encoding the application: %w", err)
 	}
-	request := wire.LocalJoin{Folder: s.projectDir, Environ: s.environ, Parts: parts, ExactNames: s.app.namesAreExplicit}
+	request := wire.LocalJoin{
+		Folder: s.projectDir, Environ: s.environ, Parts: encodedParts, ExactNames: s.app.namesAreExplicit,
+	}
 	s.logFollower = newLogFollower(ctx, s.location.stateDir)
 	defer s.logFollower.close()
 	var crashedAt, unavailableSince time.Time
@@ -74,7 +77,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 		joinStartedAt := time.Now()
 		err := s.join(ctx, request)
-		var refused *localapi.JoinRejectedError
+		var rejection *localapi.JoinRejectedError
 		switch {
 		case ctx.Err() != nil:
 			s.awaitShutdown()
@@ -88,7 +91,7 @@ func (s *session) run(ctx context.Context) error {
 				unavailableSince = joinStartedAt
 			}
 			notify.Sleep(ctx, pollInterval)
-		case errors.As(err, &refused):
+		case errors.As(err, &rejection):
 			return err
 		case !crashedAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
 			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)",
@@ -135,23 +138,23 @@ func (s *session) printSummary() {
 			s.printer.printf("%s runs as %s: %s",
 				f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another folder has that name"))
 		}
-		summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviate(origin.command), origin.sourceFile)
+		functionSummary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)
 		if f.DebugURL != "" {
-			summary = name + " is at " + f.DebugURL
+			functionSummary = name + " is at " + f.DebugURL
 		} else if f.Spec.ReplicasMin == 0 {
-			summary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
+			functionSummary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 		}
 		address := s.joinResult.URL + "/function/" + name + "/"
 		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
-			s.printer.printf("%s: %s", summary, hostURL(s.joinResult.URL, host))
+			s.printer.printf("%s: %s", functionSummary, hostURL(s.joinResult.URL, host))
 			s.printer.printf("  where *.localhost is not known: %s", address)
 		} else {
-			s.printer.printf("%s: %s", summary, address)
+			s.printer.printf("%s: %s", functionSummary, address)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
 		names = append(names, s.assignedName(p.Name))
-		s.printer.printf("%s runs beside it: `%s`", p.Name, abbreviate(formatCommand(p.Command)))
+		s.printer.printf("%s runs beside it: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
 	}
 	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
 	if s.supervisorIsOutdated() {
@@ -187,9 +190,9 @@ func (s *session) streamOutput(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	s.showNotices()
-	processes := map[string]bool{}
+	isOwnProcess := map[string]bool{}
 	for _, name := range s.joinResult.Processes {
-		processes[processPrefix+name] = true
+		isOwnProcess[processPrefix+name] = true
 		s.logFollower.follow(processPrefix+name, func(line string) { s.printer.printOutput(name, line) })
 	}
 	trackers, states := map[string]*statusTracker{}, newProcessTable()
@@ -202,19 +205,20 @@ func (s *session) streamOutput(ctx context.Context) {
 		}
 	}
 	for ctx.Err() == nil { // the supervisor disconnects a watcher that falls behind, so reconnect
+		// The callback returns true to keep receiving events.
 		_ = s.client.Watch(ctx, func(e wire.LocalEvent) bool {
-			for name, f := range trackers { // this runs periodically, because the supervisor also sends ping events
-				for _, message := range f.overdueMessages(time.Now()) {
+			for name, tracker := range trackers { // this runs periodically, because the supervisor also sends ping events
+				for _, message := range tracker.overdueMessages(time.Now()) {
 					s.printer.printf("%s %s", name, message)
 				}
 			}
-			if e.Component != nil && processes[e.Component.Name] {
-				states.setProcess(e.Component)
+			if e.Component != nil && isOwnProcess[e.Component.Name] {
+				states.updateProcess(e.Component)
 			}
 			if e.Workload == nil || trackers[e.Workload.Name] == nil {
 				return true
 			}
-			states.setFunction(e.Workload)
+			states.updateFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
 				s.logFollower.follow(r.Name, func(line string) { s.printer.printOutput(e.Workload.Name, line) })
 			}

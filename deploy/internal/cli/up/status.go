@@ -12,14 +12,14 @@ const problemReportDelay = 5 * time.Second
 
 // statusTracker turns the published states of one function into messages for the user, without repeating any.
 type statusTracker struct {
-	desiredReplicas int
-	wasAwake        bool
+	desiredReplicas int                       // as of the previous update
+	wasAwake        bool                      // whether a replica was ready at the previous update
 	problems        map[string]replicaProblem // by replica name
 }
 
 // replicaProblem is the reason why a replica is not ready.
 type replicaProblem struct {
-	text        string
+	description string
 	firstSeenAt time.Time
 	wasReported bool
 }
@@ -33,13 +33,13 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 		problem, hadProblem := tracker.problems[r.Name]
 		switch {
 		case r.State == wire.LocalBackoff:
-			if problem.text != r.Detail {
+			if problem.description != r.Detail {
 				messages = append(messages, "is down: "+r.Detail)
 			}
-			problems[r.Name] = replicaProblem{text: r.Detail, wasReported: true}
+			problems[r.Name] = replicaProblem{description: r.Detail, wasReported: true}
 		case (r.State == wire.LocalStarting || r.State == wire.LocalNotReady) && r.Detail != "":
-			if !hadProblem || problem.text != r.Detail {
-				problem = replicaProblem{text: r.Detail, firstSeenAt: now}
+			if !hadProblem || problem.description != r.Detail {
+				problem = replicaProblem{description: r.Detail, firstSeenAt: now}
 			}
 			problems[r.Name] = problem
 		}
@@ -61,7 +61,7 @@ func (tracker *statusTracker) overdueMessages(now time.Time) (messages []string)
 		if !problem.wasReported && now.Sub(problem.firstSeenAt) >= problemReportDelay {
 			problem.wasReported = true
 			tracker.problems[name] = problem
-			messages = append(messages, "is not ready yet: "+problem.text)
+			messages = append(messages, "is not ready yet: "+problem.description)
 		}
 	}
 	return messages

@@ -21,6 +21,8 @@ func NewSupervisor([]string) *cobra.Command {
 	}
 }
 
+// detachedProcAttr and the functions below are stubs that let the package compile on this system. They are
+// documented in detach_unix.go.
 func detachedProcAttr() *syscall.SysProcAttr { return nil }
 
 func acquireFileLock(context.Context, string) (release func(), err error) {
@@ -29,4 +31,4 @@ func acquireFileLock(context.Context, string) (release func(), err error) {
 
 func acquirePOSIXLock(*os.File) error { return errUnsupportedOS }
 
-func findLockHolder(*os.File) (pid int, held bool) { return 0, false }
+func findLockHolder(*os.File) (pid int, isHeld bool) { return 0, false }

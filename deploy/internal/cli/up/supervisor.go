@@ -22,8 +22,8 @@ import (
 const (
 	// pollInterval is the pause between checks while waiting for another process to start or stop.
 	pollInterval = 20 * time.Millisecond
-	// supervisorStartTimeout is how long a new supervisor may take to respond. Its predecessor may need 40 s
-	// to stop.
+	// supervisorStartTimeout is how long a new supervisor may take to respond. It includes waiting for the
+	// previous supervisor of the same state directory, which may need 40 s to stop.
 	supervisorStartTimeout = time.Minute
 	// statusTimeout limits one status request.
 	statusTimeout = 5 * time.Second
@@ -128,6 +128,7 @@ func (l stackLocation) exitReason() string {
 	if err != nil {
 		return err.Error()
 	}
+	// Limit the length of the line, because it becomes part of an error message.
 	_, reason, found := strings.Cut(printable.LastLine(string(text), 2000), "slimfaas "+SuperviseCommand+": ")
 	if !found {
 		return "it was killed"

@@ -8,7 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// processTable holds the latest state of this project's functions and processes.
+// processTable holds the latest state that the supervisor has reported for this project's functions (its
+// workloads) and processes (its components). It is safe for concurrent use.
 type processTable struct {
 	mu           sync.Mutex
 	functions    map[string]*wire.LocalWorkload
@@ -19,13 +20,13 @@ func newProcessTable() *processTable {
 	return &processTable{functions: map[string]*wire.LocalWorkload{}, pidByProcess: map[string]int{}}
 }
 
-func (t *processTable) setFunction(w *wire.LocalWorkload) {
+func (t *processTable) updateFunction(w *wire.LocalWorkload) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.functions[w.Name] = w
 }
 
-func (t *processTable) setProcess(c *wire.LocalComponent) {
+func (t *processTable) updateProcess(c *wire.LocalComponent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pidByProcess[strings.TrimPrefix(c.Name, processPrefix)] = c.PID

@@ -1,3 +1,6 @@
+// Package up implements `slimfaas up`, which runs the application in a project directory on this machine, and
+// the related commands `down` and `init`.
+//
 // Several projects share one stack: a set of SlimFaas processes that a supervisor runs in the background.
 // Each `up` command is a session: a client of the supervisor that adds its project's functions, and removes
 // them when it exits.
@@ -29,9 +32,9 @@ const examples = `  slimfaas up                                 # what is in thi
 
 // options holds the command-line flags of `up`.
 type options struct {
-	files               []string
+	manifestFiles       []string
 	envFiles            []string
-	name                string
+	functionName        string
 	saveManifest        bool
 	watch               bool
 	detach              bool
@@ -49,10 +52,10 @@ func New(environ []string) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()
-	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
+	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
-	flags.StringVar(&o.name, "name", "", "name of the function (default: that of the folder)")
+	flags.StringVar(&o.functionName, "name", "", "name of the function (default: that of the folder)")
 	flags.BoolVar(&o.saveManifest, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
@@ -83,7 +86,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if o.detach {
 		return o.startDetached(c, args, sessions, statedir.CanonicalPath(app.manifest.Dir))
 	}
-	// Broken lists the errors that leave the manifest usable.
+	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
 	for _, p := range append(app.manifest.Warnings, app.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}

@@ -10,7 +10,7 @@ func TestSavedManifestReproducesDetectedApplication(t *testing.T) {
 	for _, name := range []string{"", "shop", "my_shop", "123"} {
 		dir := t.TempDir()
 		t.Chdir(dir)
-		first, err := (&options{name: name, saveManifest: true, environ: os.Environ()}).loadApplication(dir,
+		first, err := (&options{functionName: name, saveManifest: true, environ: os.Environ()}).loadApplication(dir,
 			[]string{"sh", "x"})
 		if err != nil {
 			t.Fatal(err)

@@ -57,8 +57,8 @@ func (s *session) watchTargets() map[string][]watchTarget {
 }
 
 // restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
-func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, state *processTable) {
-	o := filewatch.Options{Dir: dir, ListPIDs: state.pids, ListOutputLogs: s.logFollower.paths}
+func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, states *processTable) {
+	o := filewatch.Options{Dir: dir, ListPIDs: states.pids, ListOutputLogs: s.logFollower.paths}
 	for _, t := range targets {
 		if t.envFile != "" {
 			o.ExtraFiles = append(o.ExtraFiles, t.envFile)
@@ -67,7 +67,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
 			path, affected := s.findRelevantChange(t, dir, paths)
-			if !affected || !state.shouldBeRunning(t.restartRequest) {
+			if !affected || !states.shouldBeRunning(t.restartRequest) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
 			s.printer.printf("%s starts again: %s has changed", t.name, path)
@@ -100,6 +100,7 @@ func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart)
 	if s.supervisorIsOutdated() {
 		return s.restartThroughEdge(ctx, request)
 	}
+	// Despite its name, PostScaleRequest also sends restart requests.
 	_, result, err := s.client.PostScaleRequest(ctx, wire.LocalPathRestart, request)
 	if err == nil && result.Error != "" {
 		return errors.New(result.Error)
@@ -119,6 +120,7 @@ func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRest
 		return err
 	}
 	defer edge.Close()
+	// no request or response body
 	return edge.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(request.Function), nil, nil)
 }
 

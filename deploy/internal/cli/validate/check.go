@@ -45,8 +45,9 @@ type Report struct {
 	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
 	// its pod template.
 	missingFunctionWarnings []Finding
-	workloads               []workload
-	services                []service
+	// functionWorkloads and services are collected for ServiceBypassWarnings.
+	functionWorkloads []workload
+	services          []service
 }
 
 // HasErrors reports whether any finding is an error rather than a warning.
@@ -54,7 +55,8 @@ func (r *Report) HasErrors() bool {
 	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.IsError })
 }
 
-// ErrLocalManifest is returned by CheckFile for a slimfaas.local.yaml, which package manifest checks instead.
+// ErrLocalManifest is returned by CheckFile for a slimfaas.local.yaml, which must be checked with the
+// manifest package instead.
 var ErrLocalManifest = errors.New("a local manifest")
 
 // CheckFile validates all YAML documents in the content of a file.
@@ -88,14 +90,14 @@ func CheckFile(content []byte) (*Report, error) {
 			return nil, ErrLocalManifest
 		case isHelmValues(root):
 			r.FileKind = "values of the chart"
-			r.checkValues(root)
+			r.checkHelmValues(root)
 		default:
 			r.checkNestedAnnotations(root, "")
 			if services := mappingValue(root, "services"); services != nil {
 				r.FileKind = "a compose file"
 				r.checkComposeDependsOn(services)
 			} else {
-				r.checkObject(root)
+				r.checkKubernetesObject(root)
 			}
 		}
 	}
@@ -166,6 +168,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	if slimfaasKeyCount == 0 {
 		return
 	}
+	// addFindings adds the texts as errors if isError is true, and otherwise as warnings.
 	addFindings := func(isError bool, texts ...string) {
 		for _, text := range texts {
 			r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, IsError: isError, Text: text})
@@ -198,8 +201,8 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
 }
 
-// didYouMean returns a suggestion of the known name that is closest to a mistyped one, or "". Package typed
-// holds the helpers for text that a user has typed.
+// didYouMean returns a message suffix that suggests the known name closest to a mistyped one, or "" if none
+// is close.
 func didYouMean(name string, known []string) string {
 	if nearest := typed.ClosestMatch(name, known); nearest != "" {
 		return "; did you mean " + nearest + "?"

@@ -24,13 +24,13 @@ func (r *Report) checkComposeDependsOn(n *yaml.Node) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		dependent := services[name]
-		labels := readListOrMapping(&dependent.Labels)
+		labels := decodeStringMap(&dependent.Labels)
 		if function.IsFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(dependent.Image) {
 			continue
 		}
-		for _, dependencyName := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {
+		for _, dependencyName := range slices.Sorted(maps.Keys(decodeStringMap(&dependent.DependsOn))) {
 			dependency := services[dependencyName]
-			dependencyLabels := readListOrMapping(&dependency.Labels)
+			dependencyLabels := decodeStringMap(&dependency.Labels)
 			spec, _ := function.Parse(dependencyName, dependencyLabels)
 			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
 				r.addWarning(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
@@ -39,9 +39,9 @@ func (r *Report) checkComposeDependsOn(n *yaml.Node) {
 	}
 }
 
-// readListOrMapping reads a mapping, or a list of name or name=value. A value that is not a scalar reads as
-// "".
-func readListOrMapping(n *yaml.Node) map[string]string {
+// decodeStringMap decodes a YAML mapping, or a list of name or name=value entries; Compose allows both forms.
+// A value that is not a scalar becomes "".
+func decodeStringMap(n *yaml.Node) map[string]string {
 	values := map[string]string{}
 	var list []string
 	var mapping map[string]yaml.Node

@@ -18,7 +18,7 @@ type metadata struct {
 
 // workload is a Deployment or StatefulSet that is a function.
 type workload struct {
-	line            int
+	line            int // where the object starts in its file
 	name, namespace string
 	podLabels       map[string]string
 }
@@ -29,12 +29,12 @@ type service struct {
 	selector        map[string]string
 }
 
-// checkObject warns about settings that conflict with the scaling of a Kubernetes object, or of the items of
+// checkKubernetesObject warns about settings that conflict with the scaling of a Kubernetes object, or of the items of
 // a list. An object that cannot be decoded is left to the API server to reject.
-func (r *Report) checkObject(n *yaml.Node) {
+func (r *Report) checkKubernetesObject(n *yaml.Node) {
 	if items := mappingValue(n, "items"); items != nil {
 		for _, item := range items.Content {
-			r.checkObject(item)
+			r.checkKubernetesObject(item)
 		}
 		return
 	}
@@ -75,7 +75,9 @@ func (r *Report) checkObject(n *yaml.Node) {
 		spec.Retention.WhenScaled.Value == "Delete" {
 		r.addWarning(spec.Retention.WhenScaled.Line, name, warning)
 	}
-	r.workloads = append(r.workloads, workload{n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels})
+	r.functionWorkloads = append(r.functionWorkloads, workload{
+		n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels,
+	})
 }
 
 // collectService remembers a Service through which callers could reach a function's pods directly, bypassing
@@ -104,7 +106,7 @@ func (r *Report) collectService(n *yaml.Node) {
 // ServiceBypassWarnings returns a warning for each function in r whose pods are selected by a Service in other,
 // which may be the report of another file.
 func (r *Report) ServiceBypassWarnings(other *Report) (findings []Finding) {
-	for _, w := range r.workloads {
+	for _, w := range r.functionWorkloads {
 		for _, s := range other.services {
 			if s.selects(w) {
 				findings = append(findings, Finding{Line: w.line, Name: w.name, Text: function.ServiceWarning(s.name)})

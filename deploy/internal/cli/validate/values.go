@@ -14,9 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/helm"
 )
 
-// schema is the compiled schema of the chart's values. knownKeys lists the keys of each top-level section,
-// and the top-level keys under "".
-var schema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
+// valuesSchema is the compiled schema of the chart's values. knownKeys lists the keys of each top-level
+// section, and the top-level keys under "".
+var valuesSchema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(helm.Schema))
 	if err != nil {
 		panic(err) // cannot happen: the schema is embedded in this program
@@ -45,17 +45,19 @@ func isHelmValues(n *yaml.Node) bool {
 			knownCount++
 		}
 	}
+	// n.Content holds two nodes per key, hence the factor 4 for half of the keys.
 	return knownCount > 0 && knownCount*4 >= len(n.Content)
 }
 
-func (r *Report) checkValues(n *yaml.Node) {
+// checkHelmValues reports values that violate the chart's schema as errors, and unknown keys as warnings.
+func (r *Report) checkHelmValues(n *yaml.Node) {
 	var values any
 	if err := n.Decode(&values); err != nil {
 		r.Findings = append(r.Findings, Finding{Line: n.Line, Name: "values", IsError: true, Text: err.Error()})
 		return
 	}
 	var invalid *jsonschema.ValidationError
-	if err := schema.Validate(values); errors.As(err, &invalid) {
+	if err := valuesSchema.Validate(values); errors.As(err, &invalid) {
 		for _, cause := range leafErrors(invalid) {
 			valueNode, line := n, n.Line
 			for _, key := range cause.InstanceLocation {
@@ -77,7 +79,8 @@ func (r *Report) checkValues(n *yaml.Node) {
 	}
 }
 
-// warnUnknownKeys warns about the keys of a section that the chart does not read.
+// warnUnknownKeys warns about the keys in n that the chart does not read. section is the top-level key whose
+// value n is, or "" if n is the whole document.
 func (r *Report) warnUnknownKeys(n *yaml.Node, section string) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 		if name := n.Content[i].Value; !slices.Contains(knownKeys[section], name) {
@@ -107,7 +110,7 @@ func leafErrors(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
 // describeExpected returns the schema's description of the value at a location, or of its closest ancestor
 // that has one.
 func describeExpected(location []string) string {
-	description, currentSchema := "another type", schema
+	description, currentSchema := "another type", valuesSchema
 	for _, key := range location {
 		if next := currentSchema.Properties[key]; next != nil {
 			currentSchema = next

@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+// workloadManifest returns the YAML of an object named db in the namespace shop, whose pod template is
+// annotated as a function. annotations and spec are YAML fragments that are added to the object.
 func workloadManifest(apiVersion, kind, annotations, spec string) string {
 	return fmt.Sprintf(`apiVersion: %s
 kind: %s
@@ -17,9 +19,10 @@ spec:
 `, apiVersion, kind, annotations, spec)
 }
 
-func serviceManifest(namespace, selector, port string) string {
+// serviceManifest returns the YAML of a Service named store.
+func serviceManifest(namespace, selector, portName string) string {
 	return fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: store, namespace: %q}, "+
-		"spec: {selector: {%s}, ports: [{name: %s}]}}\n---\n", namespace, selector, port)
+		"spec: {selector: {%s}, ports: [{name: %s}]}}\n---\n", namespace, selector, portName)
 }
 
 func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
