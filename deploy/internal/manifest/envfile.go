@@ -71,28 +71,30 @@ func parseEnvFile(content string, overrides, defaults Variables) (Variables, []i
 	return p.values, invalidLines
 }
 
+// envParser holds the state of parseEnvFile. values collects the assignments parsed so far; see parseEnvFile
+// for overrides and defaults.
 type envParser struct {
 	values, overrides, defaults Variables
-	expandedBytes               int
+	expandedBytes               int // inserted by ${NAME} references so far; limited by maxExpandedBytes
 }
 
 // parseLine consumes one assignment, comment or empty line. Even after an error, rest is where parsing continues.
 func (p *envParser) parseLine(text string) (rest string, err error) {
-	line, nextLine, _ := strings.Cut(text, "\n")
+	line, followingLines, _ := strings.Cut(text, "\n")
 	line = strings.TrimSpace(line)
 	if line == "" || line[0] == '#' {
-		return nextLine, nil
+		return followingLines, nil
 	}
 	name, _, ok := strings.Cut(line, "=")
 	name = strings.TrimSpace(strings.TrimPrefix(name, "export "))
 	if !ok || !isVariableName(name) {
-		return nextLine, errors.New("is not NAME=value")
+		return followingLines, errors.New("is not NAME=value")
 	}
 	_, text, _ = strings.Cut(text, "=")
 	raw, quote, rest, err := cutEnvValue(text)
 	switch {
 	case err != nil:
-		return nextLine, err
+		return followingLines, err
 	case strings.ContainsRune(raw, 0):
 		return rest, errors.New("contains a NUL byte")
 	case quote == '\'':

@@ -23,7 +23,7 @@ func (f Function) LoadEnvironment(inheritedEnv []string) (env map[string]string,
 	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, inheritedEnv)
 }
 
-// LoadEnvironment is like [Function.LoadEnvironment].
+// LoadEnvironment reads the process's env file again, like [Function.LoadEnvironment].
 func (p Process) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
 	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, inheritedEnv)
 }
@@ -98,8 +98,9 @@ func isStream(path string) bool {
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
 }
 
-// readEnvironment reads `environment:` and `environmentFile:` of a function, job or process. It returns the values for
-// the fields Environment, EnvironmentFile and EnvironmentOverrides.
+// readEnvironment reads `environment:` and `environmentFile:` of the function, job or process n, and adds
+// warnings about the file to m. It returns the values for the fields Environment, EnvironmentFile and
+// EnvironmentOverrides.
 func (b *manifestBuilder) readEnvironment(
 	m *Manifest, n *node, keyPath string,
 ) (env map[string]string, file string, overrides map[string]string) {

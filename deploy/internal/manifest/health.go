@@ -20,7 +20,7 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 	fields := map[string]any{}
 	if n != nil {
 		for _, f := range n.fields {
-			fields[f.key] = jsonValue(f.key, f.value)
+			fields[f.key] = healthFieldAsJSON(f.key, f.value)
 		}
 	}
 	health, problems := function.ReadHealth(fields)
@@ -36,9 +36,9 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 	return health
 }
 
-// jsonValue converts a field of `health:` to the type that it would have in the annotation's JSON. The parsed
+// healthFieldAsJSON converts a field of `health:` to the type that it would have in the annotation's JSON. The parsed
 // tree holds every scalar as a string.
-func jsonValue(name string, n *node) any {
+func healthFieldAsJSON(name string, n *node) any {
 	switch {
 	case n.kind == mapping:
 		values := map[string]any{}

@@ -12,8 +12,10 @@ import (
 // Each map key is a space-separated list of such wrong keys, in the form that normalizeKey returns.
 type keyHints map[string]string
 
+// The hints for each level of the manifest. commonEntryHints apply to functions, jobs and processes alike,
+// and rootHints to the top level.
 var (
-	commandHints = keyHints{
+	commonEntryHints = keyHints{
 		"cwd dir directory workdir workingdir path folder root context": "use workingDirectory",
 		"env envs envvars environments vars variables":                  "use environment",
 		"envfile envfiles dotenv environmentfiles":                      "use environmentFile",
@@ -26,7 +28,7 @@ var (
 			"killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}
 
-	functionHints = indexHintsByKey(commandHints, keyHints{
+	functionHints = indexHintsByKey(commonEntryHints, keyHints{
 		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, " +
 			"and a port of its own is detected; " +
 			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
@@ -51,7 +53,7 @@ var (
 			" to wake it on a schedule, or make it a job",
 	})
 
-	jobHints = indexHintsByKey(commandHints, keyHints{
+	jobHints = indexHintsByKey(commonEntryHints, keyHints{
 		"dependson depends dependencies needs requires after": annotationHint(job.AnnotationDependsOn, "db,cache"),
 		"schedule schedules cron":                             "use the annotation " + job.AnnotationSchedules,
 		"timeout timeoutseconds activedeadlineseconds":        annotationHint(job.AnnotationActiveDeadline, "600"),
@@ -59,7 +61,7 @@ var (
 		"retries maxretries attempts restart":                 "use backoffLimit",
 	})
 
-	processHints = indexHintsByKey(commandHints, keyHints{
+	processHints = indexHintsByKey(commonEntryHints, keyHints{
 		"ports":   "use port",
 		"restart": "use restartPolicy",
 		"annotations labels dependson depends idletimeout health healthcheck replicas": "a process runs all the time, " +
@@ -78,6 +80,7 @@ var (
 	})
 )
 
+// annotationHint returns the advice to set an annotation, with an example value.
 func annotationHint(name, example string) string {
 	return fmt.Sprintf("use annotations: {%s: %q}", name, example)
 }

@@ -16,21 +16,23 @@ import (
 
 // Manifest is the validated description of a local stack, with defaults filled in.
 type Manifest struct {
-	Name      string           `json:"Name"` // also the namespace of its functions
-	Dir       string           `json:"Dir"`  // directory of the first file; the base of relative paths
-	Cluster   Cluster          `json:"Cluster"`
-	Ports     PortRange        `json:"Ports"` // for functions and processes with `port: auto`
-	State     State            `json:"State"`
-	Says      ExplicitSettings `json:"Says"`      // which stack settings the files set explicitly
+	Name    string    `json:"Name"` // also the namespace of its functions
+	Dir     string    `json:"Dir"`  // directory of the first file; the base of relative paths
+	Cluster Cluster   `json:"Cluster"`
+	Ports   PortRange `json:"Ports"` // the ports allocated to functions, and to processes with `port: auto`
+	State   State     `json:"State"`
+	// Says records which settings of the stack the files set explicitly, rather than leave at their defaults.
+	Says      ExplicitSettings `json:"Says"`
 	Functions []Function       `json:"Functions"` // in the order of the files
 	Jobs      []Job            `json:"Jobs"`
 	Processes []Process        `json:"Processes"`
 
-	// Warnings are harmless findings. Broken lists the non-fatal errors: invalid function annotations and
-	// invalid job settings. Neither makes the manifest invalid: the affected functions and jobs use defaults,
-	// and are shown with their problems.
+	// Warnings lists findings that do not affect how the stack runs.
 	Warnings []Problem `json:"Warnings"`
-	Broken   []Problem `json:"Broken"`
+	// Broken lists the non-fatal errors: invalid function annotations and invalid job settings. They do not
+	// make the manifest invalid: the affected functions and jobs use defaults, and are shown with their
+	// problems.
+	Broken []Problem `json:"Broken"`
 }
 
 // ExplicitSettings records which settings of the stack itself the files set explicitly.
@@ -42,8 +44,8 @@ type ExplicitSettings struct {
 
 // Cluster holds the number and the ports of SlimFaas' own processes.
 type Cluster struct {
-	Nodes          int `json:"Nodes"` // queue nodes: 1, 3 or 5
-	Edges          int `json:"Edges"`
+	Nodes          int `json:"Nodes"` // number of queue nodes: 1, 3 or 5
+	Edges          int `json:"Edges"` // number of edge (proxy) processes
 	Scalers        int `json:"Scalers"`
 	EntrypointPort int `json:"EntrypointPort"` // edge n listens on EntrypointPort + n
 	// PagePort + n is the dashboard port of edge n. If PagePort is 0, the dashboard gets the first free port
@@ -69,7 +71,7 @@ func (r PortRange) Len() int { return r.To - r.From + 1 }
 
 // State configures where the stack keeps its data, and whether the data survives a restart.
 type State struct {
-	Ephemeral bool   `json:"Ephemeral"`
+	Ephemeral bool   `json:"Ephemeral"` // the data is deleted when the stack starts and when it stops
 	Directory string `json:"Directory"` // absolute
 }
 
@@ -83,8 +85,10 @@ type Function struct {
 	Annotations map[string]string `json:"Annotations"`
 	Environment map[string]string `json:"Environment"`
 	Health      function.Health   `json:"Health"`
-	Guessed     bool              `json:"Guessed"` // true if no health check is configured, so /health is tried
-	Shutdown    Shutdown          `json:"Shutdown"`
+	// Guessed is true if no health check is configured, so that Health holds the default, which tries
+	// /health.
+	Guessed  bool     `json:"Guessed"`
+	Shutdown Shutdown `json:"Shutdown"`
 	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
 	// were when the manifest was read, with EnvironmentOverrides on top. LoadEnvironment returns the current ones.
 	EnvironmentFile string `json:"EnvironmentFile,omitempty"`

@@ -20,6 +20,7 @@ const (
 	maxDepth     = 32
 )
 
+// nodeKind is the YAML type of a node.
 type nodeKind int
 
 const (
@@ -38,10 +39,10 @@ type node struct {
 	file     string
 	line     int
 	kind     nodeKind
-	text     string
-	isSecret bool // text came from a variable, and must never be shown
-	items    []*node
-	fields   []field
+	text     string  // the value of a scalar
+	isSecret bool    // text came from a variable, and must never be shown
+	items    []*node // the elements of a list
+	fields   []field // the keys of a mapping, in file order
 }
 
 // field is one key of a mapping.
@@ -78,7 +79,7 @@ func (n *node) displayValue() string {
 // fileLoader turns one YAML file into a node tree.
 type fileLoader struct {
 	file      string
-	nodeCount int
+	nodeCount int // nodes converted so far; limited by maxNodes
 	problems  []Problem
 }
 
@@ -129,6 +130,7 @@ func (l *fileLoader) addSyntaxError(content string, err error) {
 	l.addProblem(0, "", "is not YAML: %v", err)
 }
 
+// readFileWithLimit returns the content of a file, or an error if it is larger than maxFileBytes.
 func readFileWithLimit(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -200,6 +202,7 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, 
 	return n
 }
 
+// convertMapping adds the keys of yamlNode to n. Unknown and duplicate keys are reported and skipped.
 func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, keyPath string, depth int) {
 	lineByKey := map[string]int{}
 	for i := 0; i+1 < len(yamlNode.Content); i += 2 {

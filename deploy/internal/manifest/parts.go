@@ -88,6 +88,7 @@ func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	}
 }
 
+// newNameOf returns the new name that names maps name to, or name itself if it is not renamed.
 func newNameOf(names map[string]string, name string) string {
 	if newName := names[name]; newName != "" {
 		return newName
@@ -95,9 +96,9 @@ func newNameOf(names map[string]string, name string) string {
 	return name
 }
 
-// WithHost returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
+// WithLocalhostName returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
 // their own, and browsers resolve such names to loopback without configuration.
-func (f Function) WithHost() Function {
+func (f Function) WithLocalhostName() Function {
 	host := LocalhostName(f.Name)
 	if host == "" || slices.Contains(f.Spec.Hosts, host) {
 		return f

@@ -22,7 +22,7 @@ const (
 	defaultEntrypointPort = 30021
 	maxEdges              = 16
 	maxScalers            = 8
-	maxSeconds            = 24 * 60 * 60
+	maxTimeoutSeconds     = 24 * 60 * 60
 )
 
 // FunctionNameRule describes the valid names of functions, for error messages.
@@ -95,6 +95,7 @@ func (b *manifestBuilder) addProblem(n *node, keyPath, format string, args ...an
 	b.problems = append(b.problems, b.problemAt(n, keyPath, fmt.Sprintf(format, args...)))
 }
 
+// problemAt returns a Problem at the file and line of n. If n is nil, the problem has no line.
 func (b *manifestBuilder) problemAt(n *node, keyPath, text string) Problem {
 	if n == nil {
 		return Problem{File: b.file, Key: keyPath, Text: text}
@@ -102,6 +103,7 @@ func (b *manifestBuilder) problemAt(n *node, keyPath, text string) Problem {
 	return Problem{File: n.file, Line: n.line, Key: keyPath, Text: text}
 }
 
+// readManifest converts the merged tree of all files. dir is the base of relative paths.
 func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
 	m := &Manifest{Dir: dir, Name: b.stringOr(tree.get("name"), defaultName)}
 	if v := tree.get("schemaVersion"); v != nil && v.text != "1" {
@@ -146,6 +148,7 @@ func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
 
 func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	c := &m.Cluster
+	// The last three arguments of readInt are the default, the minimum and the maximum.
 	c.Nodes = b.readInt(n.get("nodes"), "cluster.nodes", defaultQueueNodes, 1, 5)
 	switch c.Nodes {
 	case 2:
@@ -230,6 +233,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that somebody else runs)")
 	}
 	shutdownNode := n.get("shutdown")
+	// The default timeout is 5 seconds.
 	out.Shutdown.Timeout = b.readSecondsAsDuration(shutdownNode.get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 5)
 	if shutdownNode != nil {
@@ -271,9 +275,9 @@ func (b *manifestBuilder) annotationProblem(n *node, keyPath string, p function.
 // addJob reads one job into m. Its errors do not invalidate the manifest: an invalid value is replaced by its
 // default, and a job that cannot run is left out.
 func (b *manifestBuilder) addJob(m *Manifest, f field) {
-	jobReader := &manifestBuilder{file: b.file, vars: b.vars}
-	out, isRunnable := jobReader.readJob(m, f)
-	for _, p := range jobReader.problems {
+	jobBuilder := &manifestBuilder{file: b.file, vars: b.vars}
+	out, isRunnable := jobBuilder.readJob(m, f)
+	for _, p := range jobBuilder.problems {
 		if !isRunnable {
 			p.Text += "; the job is left out"
 		}
@@ -285,6 +289,8 @@ func (b *manifestBuilder) addJob(m *Manifest, f field) {
 	}
 }
 
+// readJob converts one entry of `jobs:`. isRunnable is false if its name, command, environment or annotation
+// SlimFaas/Job is invalid. Other invalid settings are replaced by their defaults.
 func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
 	keyPath, n := "jobs."+f.key, f.value
 	out = Job{Name: f.key, Dir: b.resolvePath(m, n.get("workingDirectory"))}
@@ -313,21 +319,23 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	}
 	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 0)
+	// By default, a finished run is kept for 60 seconds, and a failed run is retried once.
 	ttlSeconds := b.readSeconds(n.get("ttlSecondsAfterFinished"), keyPath+".ttlSecondsAfterFinished", 60, 0,
 		job.MaxTTLSeconds)
 	backoffLimit := b.readInt(n.get("backoffLimit"), keyPath+".backoffLimit", 1, 0, job.MaxBackoffLimit)
-	base := job.Configuration{TtlSecondsAfterFinished: &ttlSeconds, BackoffLimit: &backoffLimit}
+	baseConfig := job.Configuration{TtlSecondsAfterFinished: &ttlSeconds, BackoffLimit: &backoffLimit}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
-		base.Environments = append(base.Environments, job.Variable{Name: name, Value: out.Environment[name]})
+		baseConfig.Environments = append(baseConfig.Environments, job.Variable{Name: name, Value: out.Environment[name]})
 	}
 	if p := n.get("restartPolicy"); p != nil && !strings.EqualFold(p.text, "Never") {
 		b.addProblem(p, keyPath+".restartPolicy", "must be Never, found %s", p.displayValue())
 	}
-	if res := n.get("resources"); res != nil {
-		m.Warnings = append(m.Warnings, b.problemAt(res, keyPath+".resources", "is ignored: a local process has no limits"))
+	if resources := n.get("resources"); resources != nil {
+		m.Warnings = append(m.Warnings,
+			b.problemAt(resources, keyPath+".resources", "is ignored: a local process has no limits"))
 	}
 	var errs []error
-	out.Configuration, errs = base.WithAnnotations(annotations)
+	out.Configuration, errs = baseConfig.WithAnnotations(annotations)
 	for _, configErr := range errs {
 		b.addProblem(n, keyPath, "%s", configErr.Error())
 	}
@@ -452,6 +460,7 @@ func (b *manifestBuilder) stringOr(n *node, fallback string) string {
 	return n.text
 }
 
+// readInt reads an integer in an inclusive range. It returns fallback if n is nil or invalid.
 func (b *manifestBuilder) readInt(n *node, keyPath string, fallback, minValue, maxValue int) int {
 	if n == nil {
 		return fallback
@@ -468,8 +477,9 @@ func (b *manifestBuilder) readPort(n *node, keyPath string, fallback int) int {
 	return b.readInt(n, keyPath, fallback, 1, 65535)
 }
 
-func (b *manifestBuilder) readSecondsAsDuration(n *node, keyPath string, fallback int) time.Duration {
-	return time.Duration(b.readSeconds(n, keyPath, fallback, 1, maxSeconds)) * time.Second
+// readSecondsAsDuration is like readSeconds for a timeout from one second to one day.
+func (b *manifestBuilder) readSecondsAsDuration(n *node, keyPath string, fallbackSeconds int) time.Duration {
+	return time.Duration(b.readSeconds(n, keyPath, fallbackSeconds, 1, maxTimeoutSeconds)) * time.Second
 }
 
 func (b *manifestBuilder) readURLPath(n *node, keyPath, fallback string) string {
@@ -482,6 +492,8 @@ func (b *manifestBuilder) readURLPath(n *node, keyPath, fallback string) string 
 	return n.text
 }
 
+// readDebugURL returns the http://host:port of a function that runs outside the stack, or "" if it is
+// invalid.
 func (b *manifestBuilder) readDebugURL(n *node, keyPath string) string {
 	u, err := url.Parse(n.text)
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" ||
@@ -528,12 +540,13 @@ func (b *manifestBuilder) readStringMap(n *node, keyPath string) map[string]stri
 	return out
 }
 
+// resolvePath returns the path in n as an absolute one, relative to m.Dir. If n is nil, it returns m.Dir.
 func (b *manifestBuilder) resolvePath(m *Manifest, n *node) string {
-	dir := b.stringOr(n, ".")
-	if filepath.IsAbs(dir) {
-		return filepath.Clean(dir)
+	path := b.stringOr(n, ".")
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
 	}
-	return filepath.Join(m.Dir, dir)
+	return filepath.Join(m.Dir, path)
 }
 
 func mapValues(m map[string]string) []string {

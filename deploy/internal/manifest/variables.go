@@ -58,6 +58,8 @@ func (v Variables) expandTree(n *node, keyPath string) []Problem {
 	return problems
 }
 
+// expandString replaces each ${NAME} in text. usedVariable reports whether text had any such reference.
+// Undefined variables expand to nothing, and are listed in undefinedNames.
 func (v Variables) expandString(text string) (expanded string, usedVariable bool, undefinedNames []string) {
 	var b strings.Builder
 	for {

@@ -28,6 +28,7 @@ func TestRoot(t *testing.T) {
 	}
 }
 
+// A project that runs its own stack gets the same state directory by whichever symbolic link it is reached.
 func TestDedicatedIsKeyedByResolvedPath(t *testing.T) {
 	t.Parallel()
 	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")

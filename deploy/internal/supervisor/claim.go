@@ -26,6 +26,8 @@ func (s *stack) reclaimNames(
 	return conflictReasons
 }
 
+// reclaimName frees one function name for the project in request.Folder. It returns "" on success, and
+// otherwise the message for the user.
 func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name string) (conflictReason string) {
 	conflicts, runningEntry := s.clients.conflictingNames(ctx, request.Folder, name)
 	if runningEntry != nil {

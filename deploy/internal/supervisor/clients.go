@@ -44,11 +44,11 @@ type clientSet struct {
 // clientSession holds the names that one client uses.
 type clientSession struct {
 	names     []nameEntry
-	isLeaving bool
+	isLeaving bool // the client has disconnected, but its processes may still be running
 }
 
-func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
-	names, err := readNameRegistry(s.path("names.json"))
+func newClientSet(state stateDir, stopStack func(error)) (*clientSet, error) {
+	names, err := readNameRegistry(state.path("names.json"))
 	if err != nil {
 		return nil, err
 	}
@@ -76,13 +76,14 @@ func (c *clientSet) addClient() bool {
 	return !c.stackIsStopping
 }
 
-// removeClient removes a client, and stops the stack if it was the last. It reports whether the stack keeps running.
-// If it does not, the stack's shutdown stops the client's processes in the proper order. s may be nil.
-func (c *clientSet) removeClient(s *clientSession) (stackContinues bool) {
+// removeClient removes a client, and stops the stack if it was the last. It reports whether the stack keeps
+// running. If it does not, the stack's shutdown stops the client's processes in the proper order. session is
+// nil if the client has not acquired its names.
+func (c *clientSet) removeClient(session *clientSession) (stackContinues bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s != nil {
-		s.isLeaving = true
+	if session != nil {
+		session.isLeaving = true
 	}
 	c.clientCount--
 	if c.clientCount == 0 && !c.stackIsStopping {
@@ -93,10 +94,10 @@ func (c *clientSet) removeClient(s *clientSession) (stackContinues bool) {
 }
 
 // releaseNames frees the names of a session. Its processes must have exited.
-func (c *clientSet) releaseNames(s *clientSession) {
+func (c *clientSet) releaseNames(session *clientSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, name := range s.names {
+	for _, name := range session.names {
 		delete(c.sessionByName, name)
 	}
 }
@@ -108,9 +109,9 @@ func (c *clientSet) acquireNames(
 	ctx context.Context, projectDir string, projectParts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
 	for {
-		s, names, err := c.tryAcquireNames(projectDir, projectParts)
-		if s != nil || err != nil {
-			return s, names, err
+		session, assignedNames, err := c.tryAcquireNames(projectDir, projectParts)
+		if session != nil || err != nil {
+			return session, assignedNames, err
 		}
 		if !notify.Sleep(ctx, pollInterval) {
 			return nil, nil, fmt.Errorf("waiting for what leaves: %w", ctx.Err())
@@ -125,11 +126,14 @@ func (c *clientSet) tryAcquireNames(
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.names.pruneMissingProjects(func(entry nameEntry) bool { return c.sessionByName[entry] != nil })
-	s, names := &clientSession{}, map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
+	session := &clientSession{}
+	assignedNames := map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
 	assign := func(kind, declared string) {
 		assigned := c.names.assign(kind, projectDir, declared)
-		names[kind][declared] = assigned
-		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared})
+		assignedNames[kind][declared] = assigned
+		session.names = append(session.names, nameEntry{
+			Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared,
+		})
 	}
 	for i := range projectParts.Functions {
 		assign(functionKind, projectParts.Functions[i].Name)
@@ -140,7 +144,7 @@ func (c *clientSet) tryAcquireNames(
 	for i := range projectParts.Processes {
 		assign(processKind, projectParts.Processes[i].Name)
 	}
-	for _, entry := range s.names {
+	for _, entry := range session.names {
 		if owner := c.sessionByName[entry]; owner != nil && owner.isLeaving {
 			return nil, nil, nil
 		} else if owner != nil {
@@ -151,16 +155,17 @@ func (c *clientSet) tryAcquireNames(
 	if err := c.names.write(); err != nil {
 		return nil, nil, err
 	}
-	for _, entry := range s.names {
-		c.sessionByName[entry] = s
+	for _, entry := range session.names {
+		c.sessionByName[entry] = session
 	}
-	projectParts.Rename(names[functionKind], names[jobKind], names[processKind])
-	return s, names, nil
+	projectParts.Rename(assignedNames[functionKind], assignedNames[jobKind], assignedNames[processKind])
+	return session, assignedNames, nil
 }
 
 // Join implements localapi.Joins. It adds the project of one `slimfaas up` command to the stack, runs it
 // until ctx is done or the stack stops, and reports its progress through send.
 func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+	// Concat keeps the environment non-nil, because nil would mean "inherit the supervisor's environment".
 	projectParts, err := manifest.DecodeParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
@@ -172,7 +177,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	if request.ExactNames {
 		conflictReasons = s.reclaimNames(ctx, request, projectParts.Functions)
 	}
-	session, names, err := s.clients.acquireNames(ctx, request.Folder, &projectParts)
+	session, assignedNames, err := s.clients.acquireNames(ctx, request.Folder, &projectParts)
 	if err != nil {
 		s.clients.removeClient(nil)
 		return err
@@ -182,8 +187,9 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	processes, err := s.startProject(projectParts)
 	if err == nil {
 		send(wire.LocalJoined{
-			Type: wire.LocalJoinEventAccepted, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
-			Renamed: s.clients.explainRenames(names[functionKind], conflictReasons),
+			Type: wire.LocalJoinEventAccepted, Names: assignedNames[functionKind], Processes: assignedNames[processKind],
+			Jobs:    assignedNames[jobKind],
+			Renamed: s.clients.explainRenames(assignedNames[functionKind], conflictReasons),
 			URL:     s.url, Dashboard: s.internalURL(),
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
@@ -221,8 +227,7 @@ func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []s
 // startProject starts a project's functions, jobs and processes, either all of them or none.
 func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range projectParts.Functions {
-		// WithHost makes the function reachable at NAME.localhost.
-		projectParts.Functions[i] = f.WithHost()
+		projectParts.Functions[i] = f.WithLocalhostName()
 	}
 	processPorts := make([]int, len(projectParts.Processes))
 	for i, p := range projectParts.Processes {
@@ -231,7 +236,7 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 		}
 		processPorts[i] = p.Port
 		if p.AutoPort {
-			processPorts[i], err = s.portRange.Allocate()
+			processPorts[i], err = s.portAllocator.Allocate()
 			if err != nil {
 				return nil, fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
@@ -284,6 +289,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.mu.Unlock()
 	var wg sync.WaitGroup
 	wg.Go(func() { s.jobRunner.Remove(jobs) })
+	// The callback delays stopping the replicas until the edges no longer route to them.
 	s.fleet.Remove(functions, func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
@@ -295,7 +301,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	})
 	shutdownAll(processes)
 	for _, r := range processes {
-		s.portRange.Release(r.allocatedPort)
+		s.portAllocator.Release(r.allocatedPort)
 	}
 }
 

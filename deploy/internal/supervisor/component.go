@@ -26,7 +26,7 @@ var inheritedEnvNames = []string{
 }
 
 // Grace periods between SIGTERM and SIGKILL. An edge uses its time to finish running calls, and a queue node
-// to hand over leadership.
+// to hand over leadership. processGracePeriod is the default for the manifest's long-running processes.
 const (
 	defaultEdgeGracePeriod = 10 * time.Second
 	scalerGracePeriod      = 5 * time.Second
@@ -47,6 +47,8 @@ func portRequests(c manifest.Cluster) []ports.Request {
 			raftPort = c.RaftPortBase + i
 		}
 		all = append(all, ports.Request{Process: queueName(i), Purpose: "raft", FixedPort: raftPort})
+		// "bus" is for clients of the message bus (NATS), and "routes" for the bus's connections between
+		// nodes.
 		for _, purpose := range []string{"api", "admin", "bus", "routes"} {
 			all = append(all, ports.Request{Process: queueName(i), Purpose: purpose})
 		}
@@ -99,6 +101,8 @@ type launchPlan struct {
 	acceptsClients  bool   // Options.AcceptClients: `slimfaas up` commands may add projects
 }
 
+// address returns the loopback host:port of a component's listener. purpose selects the listener, such as
+// "api" or "admin".
 func (p launchPlan) address(name, purpose string) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.ports[name][purpose]))
 }
@@ -131,7 +135,7 @@ func (p launchPlan) secretsDir(name string) string {
 	return p.stateDir.path("secrets")
 }
 
-func (p launchPlan) scheme(withoutTLS, withTLS string) string {
+func (p launchPlan) chooseScheme(withoutTLS, withTLS string) string {
 	if p.cluster.TLS {
 		return withTLS
 	}
@@ -156,6 +160,7 @@ func (p launchPlan) issueCertificates() error {
 	return nil
 }
 
+// queueMembers returns the value of QUEUE_MEMBERS: name=host:raftPort:apiPort:routesPort for each queue node.
 func (p launchPlan) queueMembers() string {
 	all := make([]string, p.cluster.Nodes)
 	for i := range all {
@@ -204,8 +209,8 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.publicAddress(i),
 		"EDGE_INTERNAL_ADDRESS": p.externalAddress(name, "internal"), "EDGE_ADMIN_ADDRESS": p.externalAddress(name, "admin"),
 		"EDGE_WEBSOCKET_ADDRESS": p.externalAddress(name, "websocket"),
-		"EDGE_QUEUE_API":         p.queueAddresses(p.scheme("http://", "https://"), "api"),
-		"EDGE_BUS_URLS":          p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
+		"EDGE_QUEUE_API":         p.queueAddresses(p.chooseScheme("http://", "https://"), "api"),
+		"EDGE_BUS_URLS":          p.queueAddresses(p.chooseScheme("nats://", "tls://"), "bus"),
 		"EDGE_SECRETS_DIR":       p.secretsDir(name),
 	}
 	// The components inherit the environment of the first `slimfaas up`. Override this setting, so that one
@@ -227,8 +232,8 @@ func (p launchPlan) scalerSpec(i int) process.Spec {
 	maps.Copy(overrides, map[string]string{
 		"SCALER_NAME": name, "SCALER_API_ADDRESS": p.address(name, "api"), "SCALER_API_ADVERTISE": p.address(name, "api"),
 		"SCALER_ADMIN_ADDRESS": p.externalAddress(name, "admin"),
-		"SCALER_QUEUE_API":     p.queueAddresses(p.scheme("http://", "https://"), "api"),
-		"SCALER_BUS_URLS":      p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
+		"SCALER_QUEUE_API":     p.queueAddresses(p.chooseScheme("http://", "https://"), "api"),
+		"SCALER_BUS_URLS":      p.queueAddresses(p.chooseScheme("nats://", "tls://"), "bus"),
 		"SCALER_SECRETS_DIR":   p.secretsDir(name),
 	})
 	return p.componentSpec(name, "scaler", nil, overrides)
@@ -260,6 +265,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	}
 }
 
+// envList returns env as NAME=value lines, sorted by name.
 func envList(env map[string]string) []string {
 	out := make([]string, 0, len(env))
 	for _, name := range slices.Sorted(maps.Keys(env)) {

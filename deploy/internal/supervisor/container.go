@@ -12,8 +12,9 @@ import (
 // that were cloned as extra replicas must be removed.
 const containerDrainTimeout = 2 * time.Second
 
-// containerPorts returns the ports of the all-in-one container. Each program keeps the ports that it has in a
-// container of its own (docs/compose.md), except that the admin ports are consecutive.
+// containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node and one
+// scaler. Each program keeps the ports that it has in a container of its own (docs/compose.md), except that
+// the admin ports are consecutive.
 func containerPorts(publicPort int) []ports.Request {
 	return []ports.Request{
 		{Process: edgeName(0), Purpose: "public", FixedPort: publicPort},
@@ -30,7 +31,8 @@ func containerPorts(publicPort int) []ports.Request {
 	}
 }
 
-// edgeGracePeriod is the time between SIGTERM and SIGKILL of an edge.
+// edgeGracePeriod returns the time between SIGTERM and SIGKILL of an edge. In the all-in-one container, which
+// is when dockerDriverDir is set, it covers both phases of the drain.
 func (p launchPlan) edgeGracePeriod() time.Duration {
 	if p.dockerDriverDir == "" {
 		return defaultEdgeGracePeriod

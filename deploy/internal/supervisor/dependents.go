@@ -54,6 +54,8 @@ func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []m
 	}
 }
 
+// wakeViaEdge sends a wake request for a function to the first edge, and retries it for up to wakeTimeout.
+// environ may hold the API key.
 func (s *stack) wakeViaEdge(ctx context.Context, name string, environ []string) error {
 	edge, err := s.operatorClient(environ)
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 // portForwarder forwards TCP connections from a loopback port to an edge (the SlimFaas proxy). The edge sees
 // the caller at 127.0.0.1, so the same access rules apply as on its own port.
 type portForwarder struct {
-	listener *net.TCPListener
-	target   string
-	conns    sync.WaitGroup
+	listener       *net.TCPListener
+	target         string // host:port of the edge
+	connGoroutines sync.WaitGroup
 }
 
 // listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
@@ -49,7 +49,7 @@ const lingerTimeout = 500 * time.Millisecond
 
 // run accepts connections until ctx is done, and then waits for the edge to close the open ones.
 func (f *portForwarder) run(ctx context.Context, log *slog.Logger) {
-	defer f.conns.Wait()
+	defer f.connGoroutines.Wait()
 	defer context.AfterFunc(ctx, func() { _ = f.listener.Close() })()
 	for {
 		caller, err := f.listener.AcceptTCP()
@@ -61,7 +61,7 @@ func (f *portForwarder) run(ctx context.Context, log *slog.Logger) {
 			notify.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
-		f.conns.Go(func() { f.forwardConn(ctx, caller) })
+		f.connGoroutines.Go(func() { f.forwardConn(ctx, caller) })
 	}
 }
 
@@ -76,14 +76,14 @@ func (f *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
 	defer func() { _ = edge.Close() }()
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	sending.Go(func() { copyHalf(edge, caller) })
-	copyHalf(caller, edge)
+	sending.Go(func() { copyOneDirection(edge, caller) })
+	copyOneDirection(caller, edge)
 	_ = caller.SetReadDeadline(time.Now().Add(lingerTimeout))
 }
 
-// copyHalf copies one direction of a connection, and then closes that direction. After an error it resets the
+// copyOneDirection copies one direction of a connection, and then closes that direction. After an error it resets the
 // connection.
-func copyHalf(dst, src *net.TCPConn) {
+func copyOneDirection(dst, src *net.TCPConn) {
 	if _, err := io.Copy(dst, src); err != nil {
 		_ = dst.SetLinger(0)
 		_ = dst.Close()

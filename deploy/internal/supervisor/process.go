@@ -16,11 +16,16 @@ import (
 // maxReportedExits is the number of exits in quick succession after which further ones are no longer reported.
 const maxReportedExits = 3
 
-func processName(name string) string { return "process-" + name }
+// prefixedProcessName returns the supervisor's name for a process of the manifest. The prefix keeps its log
+// and pid files apart from those of SlimFaas' own programs.
+func prefixedProcessName(name string) string { return "process-" + name }
 
-// startProcess starts a long-running process of the manifest, and restarts it as its policy says.
+// startProcess starts a long-running process of the manifest, and restarts it according to its restart
+// policy. port is 0 if the process has none.
 func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
-	r := s.newRestarter(processName(proc.Name), proc.Restart, func() process.Spec { return s.processSpec(proc, port) })
+	r := s.newRestarter(prefixedProcessName(proc.Name), proc.Restart, func() process.Spec {
+		return s.processSpec(proc, port)
+	})
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
 		switch owner := notice.ProcessOwner(proc.Name); {
 		case !willRestart:
@@ -32,7 +37,7 @@ func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 				fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
-	r.runGoroutine.Go(r.run)
+	r.runWG.Go(r.run)
 	return r
 }
 
@@ -50,6 +55,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 	}
 	manifestEnv, warnings := proc.LoadEnvironment(envList(env))
 	s.processManager.ReportNewWarnings(notice.ProcessOwner(proc.Name), warnings)
+	// Expand substitutes {port} and {replica}. A process has a single instance, so its replica index is 0.
 	for name, value := range manifestEnv {
 		if name != "PORT" || port == 0 {
 			env[name] = manifest.Expand(value, port, 0)
@@ -60,7 +66,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
 	return process.Spec{
-		Name: processName(proc.Name), Argv: argv, Dir: proc.Dir, Env: envList(env),
+		Name: prefixedProcessName(proc.Name), Argv: argv, Dir: proc.Dir, Env: envList(env),
 		Owner: notice.ProcessOwner(proc.Name), GracePeriod: cmp.Or(proc.ShutdownTimeout, processGracePeriod), OpenStdin: true,
 	}
 }
@@ -72,7 +78,7 @@ func (s *stack) handleRestart(request wire.LocalRestart) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.processes, func(r *restarter) bool { return r.name == processName(request.Process) })
+	i := slices.IndexFunc(s.processes, func(r *restarter) bool { return r.name == prefixedProcessName(request.Process) })
 	if i < 0 {
 		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknownFunction)
 	}

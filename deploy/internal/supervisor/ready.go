@@ -12,14 +12,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// edgeSyncTimeout is how long to wait for a ready edge (a proxy) to learn of a function before logging a
-// warning and continuing. The function may never appear, because the scaler may have rejected it; the scaler
-// logs why.
 const (
 	readyPollInterval   = 50 * time.Millisecond
 	readyRequestTimeout = 2 * time.Second
-	waitingLogInterval  = 10 * time.Second
-	edgeSyncTimeout     = 10 * time.Second
+	waitingLogInterval  = 10 * time.Second // between "still waiting" warnings
+	// edgeSyncTimeout is how long to wait for a ready edge (a proxy) to learn of a function before logging a
+	// warning and continuing. The function may never appear, because the scaler may have rejected it; the
+	// scaler logs why.
+	edgeSyncTimeout = 10 * time.Second
 )
 
 // awaitReady calls Options.OnReady once the stack can serve calls: all edges and queue nodes and one scaler

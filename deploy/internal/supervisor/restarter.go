@@ -31,7 +31,7 @@ type restarter struct {
 
 	processManager *process.Manager
 	publishStatus  func(wire.LocalComponent)
-	forceStopCh    <-chan struct{}
+	forceStopCh    <-chan struct{} // closed to kill a stopping process without waiting for its grace period
 	log            *slog.Logger
 
 	// onFailure is called when the process exits by itself with an error status, with its last line of
@@ -44,14 +44,14 @@ type restarter struct {
 
 	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
 
-	stop         chan struct{}  // closed by shutdown
-	runGoroutine sync.WaitGroup // waits for run
+	stopCh chan struct{}  // closed by shutdown
+	runWG  sync.WaitGroup // waits for run
 }
 
 // shutdown stops the process permanently and waits for it.
 func (r *restarter) shutdown() {
-	close(r.stop)
-	r.runGoroutine.Wait()
+	close(r.stopCh)
+	r.runWG.Wait()
 }
 
 func (r *restarter) run() {
@@ -70,11 +70,11 @@ func (r *restarter) run() {
 				r.onExit(reason, exitCount, willRestart)
 			}
 			if !willRestart {
-				<-r.stop
+				<-r.stopCh
 				return
 			}
 			select {
-			case <-r.stop:
+			case <-r.stopCh:
 			case <-r.restartRequested:
 				exitCount = 0
 			case <-time.After(delay):
@@ -82,14 +82,16 @@ func (r *restarter) run() {
 			delay = min(2*delay, maxRestartDelay)
 		}
 		select {
-		case <-r.stop:
+		case <-r.stopCh:
 			return
 		default:
 		}
 	}
 }
 
-// runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart.
+// runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart, which sets
+// stopped. Otherwise reason describes the exit, and failed is set if the process could not start or did not
+// exit with status 0.
 func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	select {
 	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
@@ -103,11 +105,12 @@ func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	defer r.publishStatus(wire.LocalComponent{Name: r.name})
 	select {
 	case <-p.Done():
+		// An exit code of 128 or more means that a signal killed the process.
 		if r.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
 			r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), maxErrorLineBytes))
 		}
 		return p.ExitDescription(), p.Failed(), false
-	case <-r.stop:
+	case <-r.stopCh:
 	case <-r.restartRequested:
 	}
 	p.Stop(r.forceStopCh)

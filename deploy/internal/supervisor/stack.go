@@ -37,9 +37,9 @@ const tlsEnvVar = "SLIMFAAS_LOCAL_TLS"
 // Options configure Run.
 type Options struct {
 	Manifest    *manifest.Manifest
-	StateDir    string // absolute path
-	BinDir      string // holds edge, queue and scaler; if empty, this executable acts as each of them
-	Environ     []string
+	StateDir    string           // absolute path
+	BinDir      string           // holds edge, queue and scaler; if empty, this executable acts as each of them
+	Environ     []string         // NAME=value lines: the environment that the stack's processes inherit
 	NoRestart   bool             // do not restart any process that exits, including replicas
 	Clean       bool             // delete all state before starting
 	ForceStopCh <-chan struct{}  // closing it kills all stopping processes at once
@@ -67,58 +67,59 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.AcceptClients { // the previous supervisor may still be shutting down
 		lockWaitTimeout = lockTimeout
 	}
-	s, err := lockStateDir(ctx, o.StateDir, lockWaitTimeout)
+	state, err := lockStateDir(ctx, o.StateDir, lockWaitTimeout)
 	if err != nil {
 		return err
 	}
-	defer s.unlock()
-	if err := prepareStateDir(s, o); err != nil {
+	defer state.unlock()
+	if err := prepareStateDir(state, o); err != nil {
 		return err
 	}
-	block, err := ports.ReserveBlock(s.dir)
+	block, err := ports.ReserveBlock(state.dir)
 	if err != nil {
 		return err
 	}
 	defer block.Release() //nolint:errcheck // the lock file holds no data
-	assignedPorts, notes, err := choosePortsWithFallback(s, o, block)
+	assignedPorts, notes, err := choosePortsWithFallback(state, o, block)
 	if err != nil {
 		return err
 	}
-	if err := s.writePrometheusTargets(assignedPorts); err != nil {
+	if err := state.writePrometheusTargets(assignedPorts); err != nil {
 		return err
 	}
-	token, err := secret.Read(s.path("secrets"), keys.AgentTokenFile)
+	token, err := secret.Read(state.path("secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return err
 	}
 	processManager, err := process.NewManager(process.Options{
-		StateDir: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log,
+		StateDir: state.dir, PidDir: state.path("pids"), LogDir: state.path("logs"), Output: o.Output, Log: o.Log,
 	})
 	if err != nil {
 		return err
 	}
-	r := newStack(o, s, assignedPorts, processManager, programs)
-	r.clientMessages = notes
+	st := newStack(o, state, assignedPorts, processManager, programs)
+	st.clientMessages = notes
 	if o.DockerDriverDir == "" {
-		r.reportDashboardPortFallback()
+		st.reportDashboardPortFallback()
 	}
-	if r.plan.cluster.TLS {
-		if err := r.plan.issueCertificates(); err != nil {
+	if st.plan.cluster.TLS {
+		if err := st.plan.issueCertificates(); err != nil {
 			return errors.Join(err, processManager.Close())
 		}
 	}
-	err = r.serve(ctx, token)
+	err = st.serve(ctx, token)
 	if closeErr := processManager.Close(); err == nil {
 		err = closeErr
 	}
 	o.Log.Info("stopped")
 	if o.Manifest.State.Ephemeral && err == nil {
-		err = s.deleteData(false)
+		// false keeps the logs, port assignments and secrets.
+		err = state.deleteData(false)
 	}
 	return err
 }
 
-// serve opens the agent API, and runs the stack until ctx is done.
+// serve opens the agent API, which requires token from its callers, and runs the stack until ctx is done.
 func (s *stack) serve(ctx context.Context, token string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -147,9 +148,10 @@ func (s *stack) serve(ctx context.Context, token string) error {
 	return err
 }
 
-// prepareStateDir makes the state directory ready for a start.
-func prepareStateDir(s stateDir, o Options) error {
-	leftovers, err := process.KillLeftovers(s.dir, s.path("pids"))
+// prepareStateDir kills the processes that an earlier run left behind, deletes old data if the options ask
+// for that, and creates the subdirectories and secrets.
+func prepareStateDir(state stateDir, o Options) error {
+	leftovers, err := process.KillLeftovers(state.dir, state.path("pids"))
 	if len(leftovers) > 0 {
 		o.Log.Warn("killed processes left by an earlier run", "processes", strings.Join(leftovers, ", "))
 	}
@@ -157,26 +159,26 @@ func prepareStateDir(s stateDir, o Options) error {
 		return err
 	}
 	if o.Clean || o.Manifest.State.Ephemeral {
-		if err := s.deleteData(o.Clean); err != nil {
+		if err := state.deleteData(o.Clean); err != nil {
 			return err
 		}
 	}
-	if err := s.checkNodeCount(o.Manifest.Cluster.Nodes); err != nil {
+	if err := state.checkNodeCount(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
-	if err := s.createDirs(o.Manifest.Cluster.Nodes); err != nil {
+	if err := state.createDirs(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
-	return keys.EnsureSecrets(s.path("secrets"))
+	return keys.EnsureSecrets(state.path("secrets"))
 }
 
 // choosePortsWithFallback assigns all ports. If the stack accepts clients and the entry port is taken, it
 // moves to the next one and returns a note about that.
-func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.Assignments, []string, error) {
+func choosePortsWithFallback(state stateDir, o Options, block *ports.Block) (ports.Assignments, []string, error) {
 	c := &o.Manifest.Cluster
 	var firstBusy, busy *ports.BusyError
 	for retries := 0; ; retries++ {
-		assignedPorts, err := choosePorts(s, o.Manifest, block, o.DockerDriverDir != "")
+		assignedPorts, err := choosePorts(state, o.Manifest, block, o.DockerDriverDir != "")
 		switch {
 		case err == nil && firstBusy != nil:
 			return assignedPorts, []string{
@@ -197,7 +199,9 @@ func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.A
 const maxEntryPortRetries = 50
 
 // choosePorts assigns the components' ports, avoiding every port that the manifest mentions.
-func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContainer bool) (ports.Assignments, error) {
+func choosePorts(
+	state stateDir, m *manifest.Manifest, block *ports.Block, inContainer bool,
+) (ports.Assignments, error) {
 	reserved := map[int]bool{}
 	for _, p := range m.Processes {
 		reserved[p.Port] = true
@@ -218,7 +222,7 @@ func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContain
 	if inContainer {
 		requests = containerPorts(m.Cluster.EntrypointPort)
 	}
-	return block.AssignPorts(s.path("ports.json"), requests, func(port int) bool {
+	return block.AssignPorts(state.path("ports.json"), requests, func(port int) bool {
 		return m.Ports.Contains(port) || reserved[port]
 	})
 }
@@ -226,16 +230,16 @@ func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContain
 // stack is the state of one call of Run.
 type stack struct {
 	opts           Options
-	url            string
+	url            string // the public URL of the first edge
 	plan           launchPlan
 	processManager *process.Manager
-	fleet          *replicas.Fleet
+	fleet          *replicas.Fleet // the replicas of all functions
 	jobRunner      *jobs.Runner
-	portRange      *ports.Allocator
+	portAllocator  *ports.Allocator
 	queues         []*restarter
 	edges          []*restarter
 	scalers        []*restarter
-	processes      []*restarter
+	processes      []*restarter // the long-running processes of the manifest and of clients
 
 	startupMonitor *startupMonitor
 	lifetimeCtx    context.Context // done when the stack begins to stop
@@ -248,7 +252,8 @@ type stack struct {
 }
 
 func newStack(
-	o Options, s stateDir, assignedPorts ports.Assignments, processManager *process.Manager, programs map[string]string,
+	o Options, state stateDir, assignedPorts ports.Assignments, processManager *process.Manager,
+	programs map[string]string,
 ) *stack {
 	m := o.Manifest
 	environ := map[string]string{}
@@ -261,34 +266,33 @@ func newStack(
 	if useTLS, err := strconv.ParseBool(environ[tlsEnvVar]); err == nil {
 		cluster.TLS = useTLS
 	}
-	r := &stack{
+	st := &stack{
 		opts: o, processManager: processManager, url: entryURL(m.Cluster.EntrypointPort, environ[tlsCertFileEnvVar]),
 		plan: launchPlan{
-			cluster: cluster, ports: assignedPorts, stateDir: s, programs: programs, environ: environ,
+			cluster: cluster, ports: assignedPorts, stateDir: state, programs: programs, environ: environ,
 			dockerDriverDir: o.DockerDriverDir,
 			acceptsClients:  o.AcceptClients,
 		},
-		portRange: ports.NewAllocator(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
+		portAllocator: ports.NewAllocator(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
 	}
 	functions := m.Functions
 	if o.DockerDriverDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
-			// WithHost makes the function reachable at NAME.localhost.
-			functions[i] = f.WithHost()
+			functions[i] = f.WithLocalhostName()
 		}
 	}
-	r.fleet = replicas.New(replicas.Options{
-		Namespace: m.Name, ProcessManager: processManager, Ports: r.portRange, Environ: o.Environ, URL: r.url,
+	st.fleet = replicas.New(replicas.Options{
+		Namespace: m.Name, ProcessManager: processManager, Ports: st.portAllocator, Environ: o.Environ, URL: st.url,
 		NoRestart:   o.NoRestart,
 		ForceStopCh: o.ForceStopCh, Log: o.Log,
-		StartupHistory: replicas.LoadStartupHistory(s.path(startupHistoryFile), o.Log), IsPaused: s.isPaused,
+		StartupHistory: replicas.LoadStartupHistory(state.path(startupHistoryFile), o.Log), IsPaused: state.isPaused,
 	}, functions)
-	r.jobRunner = jobs.New(jobs.Options{
-		Namespace: m.Name, ProcessManager: processManager, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url,
+	st.jobRunner = jobs.New(jobs.Options{
+		Namespace: m.Name, ProcessManager: processManager, ResultsDir: state.path("runs"), Environ: o.Environ, URL: st.url,
 		AllowUnknownJobs: o.AcceptClients, ForceStopCh: o.ForceStopCh, Log: o.Log,
 	}, m.Jobs)
-	return r
+	return st
 }
 
 // run starts all processes, waits for ctx, and stops them in order. The edges go first, so that no new call
@@ -351,7 +355,7 @@ func (s *stack) startComponent(spec process.Spec, gracePeriod time.Duration) *re
 	if s.opts.DockerDriverDir == "" {
 		r.onFailure = s.startupMonitor.recordFailure
 	}
-	r.runGoroutine.Go(r.run)
+	r.runWG.Go(r.run)
 	return r
 }
 
@@ -362,8 +366,8 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 	return &restarter{
 		name: name, buildSpec: spec, policy: policy, restartRequested: notify.NewSignal(),
 		processManager: s.processManager, publishStatus: s.fleet.PublishComponent, forceStopCh: s.opts.ForceStopCh,
-		log:  s.opts.Log,
-		stop: make(chan struct{}),
+		log:    s.opts.Log,
+		stopCh: make(chan struct{}),
 	}
 }
 
@@ -383,7 +387,7 @@ func (s *stack) startAll() error {
 		port := p.Port
 		if p.AutoPort {
 			var err error
-			port, err = s.portRange.Allocate()
+			port, err = s.portAllocator.Allocate()
 			if err != nil {
 				return fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}

@@ -15,7 +15,7 @@ type startupMonitor struct {
 	logDir     string
 
 	mu                 sync.Mutex
-	finished           bool
+	finished           bool           // the stack is ready or the start was aborted, so failures are ignored
 	viableProcessCount map[string]int // by program name: how many of its processes have not yet failed twice
 	failureCount       map[string]int // by process name
 }

@@ -25,7 +25,7 @@ const startupHistoryFile = "habits.json"
 // stateDir is a state directory that this process has locked.
 type stateDir struct {
 	dir  string
-	lock *os.File
+	lock *os.File // holds an exclusive flock until it is closed
 }
 
 func (s stateDir) path(parts ...string) string {

@@ -29,7 +29,7 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 		r.runStates.PublishJob(r.describeJob(j))
 	}
 	for _, rn := range r.runs {
-		if _, present := r.jobs[rn.job]; present && rn.presence == jobAbsent {
+		if _, present := r.jobs[rn.jobName]; present && rn.jobPresence == jobAbsent {
 			r.startIfJobPresent(rn, r.runStates.Run(rn.name))
 		}
 	}
@@ -64,8 +64,8 @@ func (r *Runner) Remove(names []string) {
 		r.runStates.DeleteJob(name)
 	}
 	for _, rn := range r.runs {
-		if slices.Contains(names, rn.job) && !r.runStates.Run(rn.name).Ended() && rn.presence == jobPresent {
-			rn.presence = jobBeingRemoved
+		if slices.Contains(names, rn.jobName) && !r.runStates.Run(rn.name).Ended() && rn.jobPresence == jobPresent {
+			rn.jobPresence = jobBeingRemoved
 			stoppingRuns = append(stoppingRuns, rn)
 			if !isClosed(rn.stopCh) {
 				close(rn.stopCh)
@@ -83,10 +83,11 @@ func (r *Runner) Remove(names []string) {
 // exitPollInterval is the pause between checks whether a run's process has exited.
 const exitPollInterval = 20 * time.Millisecond
 
+// isStoppingForRemoval reports whether Remove still has to wait for the run's process to exit.
 func (r *Runner) isStoppingForRemoval(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return rn.presence == jobBeingRemoved && r.runs[rn.name] == rn && !r.runStates.Run(rn.name).Ended()
+	return rn.jobPresence == jobBeingRemoved && r.runs[rn.name] == rn && !r.runStates.Run(rn.name).Ended()
 }
 
 // suspendIfJobRemoved returns a run to the pending state if it was stopped because its job was removed, and
@@ -94,7 +95,7 @@ func (r *Runner) isStoppingForRemoval(rn *run) bool {
 func (r *Runner) suspendIfJobRemoved(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if rn.presence != jobBeingRemoved || rn.deleteAfterExit || r.stopping {
+	if rn.jobPresence != jobBeingRemoved || rn.deleteAfterExit || r.stopping {
 		return false
 	}
 	rn.stopCh = make(chan struct{})

@@ -10,13 +10,14 @@ import (
 // kept until the scaler deletes the run. Otherwise a run that finishes while the supervisor is stopping would
 // be repeated after the next start, because the queue never received its result.
 
-// publishResult publishes the end of a run. isFinal means that the run ended by itself and was not
-// interrupted. Its result is then stored first, so that the run is not repeated after a restart.
-func (r *Runner) publishResult(rn *run, isFinal bool, update func(*wire.LocalRun)) {
+// publishResult publishes the end of a run. hasOutcome is true if the run succeeded, used up its retries or
+// exceeded its deadline, and false if it was stopped from outside. An outcome is stored first, so that the
+// run is not repeated after a restart.
+func (r *Runner) publishResult(rn *run, hasOutcome bool, update func(*wire.LocalRun)) {
 	finished := r.runStates.Run(rn.name)
 	update(&finished)
 	finished.EndedUnixMs = time.Now().UnixMilli()
-	if isFinal {
+	if hasOutcome {
 		if err := r.resultStore.Save(finished); err != nil {
 			r.opts.Log.Warn("storing run result failed; the run is repeated if the supervisor stops now",
 				"run", finished.Name, "err", err)
@@ -46,7 +47,7 @@ func (r *Runner) loadResults() {
 		r.opts.Log.Warn("reading run result failed; the run is repeated unless the queue has its result", "err", err)
 	}
 	for _, result := range results {
-		r.runs[result.Name] = &run{name: result.Name, job: result.Job, stopCh: make(chan struct{})}
+		r.runs[result.Name] = &run{name: result.Name, jobName: result.Job, stopCh: make(chan struct{})}
 		r.runStates.Adopt(result)
 	}
 }

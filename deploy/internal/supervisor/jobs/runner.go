@@ -54,11 +54,11 @@ type Runner struct {
 // run is one execution of a job, including its retries.
 type run struct {
 	name            string
-	job             string
-	requestedConfig job.Run
-	effectiveConfig job.Run // requestedConfig plus the job's defaults; set when the run starts
-	stopCh          chan struct{}
-	presence        jobPresence // guarded by Runner.mu
+	jobName         string
+	requestedConfig job.Run       // as sent by the scaler
+	effectiveConfig job.Run       // requestedConfig plus the job's defaults; set when the run starts
+	stopCh          chan struct{} // closed to stop the run
+	jobPresence     jobPresence   // whether the run's job is currently part of the stack; guarded by Runner.mu
 	// deleteAfterExit is set if the scaler dropped the run while its process was running. It is guarded by
 	// Runner.mu.
 	deleteAfterExit bool
@@ -109,7 +109,7 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 				request.Name, localapi.ErrInvalid, variable.Name)
 		}
 	}
-	rn := &run{name: request.Name, job: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
+	rn := &run{name: request.Name, jobName: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
 	r.runs[request.Name] = rn
 	r.startIfJobPresent(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
 	return r.runStates.Run(request.Name), nil
@@ -118,27 +118,29 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 // startIfJobPresent publishes a run as pending. It starts the run if its job is part of the stack; otherwise the
 // run waits until Add adds the job. r.mu must be held.
 func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
-	j, jobExists := r.jobs[rn.job]
-	rn.presence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
+	j, jobExists := r.jobs[rn.jobName]
+	rn.jobPresence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
 	if jobExists {
 		rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
 		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 	} else {
-		rn.presence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
+		rn.jobPresence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
 	}
 	r.runStates.Publish(state)
 }
 
 // DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's fencing token.
 func (r *Runner) DropRun(name string, epoch uint64) error {
-	deleted, err := r.dropRun(name, epoch)
+	deleted, err := r.deleteOrRequestStop(name, epoch)
 	if deleted {
 		r.removeRunFiles(name)
 	}
 	return err
 }
 
-func (r *Runner) dropRun(name string, epoch uint64) (deleted bool, err error) {
+// deleteOrRequestStop deletes a run at once if it has ended or is waiting for its job. Otherwise it asks the
+// run to stop, so that it is deleted after its process has exited, and deleted is false.
+func (r *Runner) deleteOrRequestStop(name string, epoch uint64) (deleted bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.runStates.AdmitDrop(name, epoch); err != nil {
@@ -147,7 +149,7 @@ func (r *Runner) dropRun(name string, epoch uint64) (deleted bool, err error) {
 	rn := r.runs[name]
 	switch {
 	case rn == nil || rn.deleteAfterExit:
-	case r.runStates.Run(name).Ended() || rn.presence == jobAbsent:
+	case r.runStates.Run(name).Ended() || rn.jobPresence == jobAbsent:
 		r.deleteRun(name)
 		return true, nil
 	default:
@@ -170,13 +172,14 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 	for attempt := 1; ; attempt++ {
 		exitCode, detail, output, stopped := r.runAttempt(j, rn, attempt, deadlineExpired)
 		timedOut := isClosed(deadlineExpired) && (stopped || exitCode != 0)
-		isFinal := timedOut && !isClosed(rn.stopCh) ||
+		// The run has an outcome if it exceeded its deadline, succeeded or used up its retries.
+		hasOutcome := timedOut && !isClosed(rn.stopCh) ||
 			!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit)
-		if !isFinal && isClosed(rn.stopCh) && r.suspendIfJobRemoved(rn) {
+		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfJobRemoved(rn) {
 			return
 		}
-		if isFinal || isClosed(rn.stopCh) {
-			r.finishRun(rn, isFinal, timedOut, exitCode, detail, output)
+		if hasOutcome || isClosed(rn.stopCh) {
+			r.finishRun(rn, hasOutcome, timedOut, exitCode, detail, output)
 			return
 		}
 		retryDelay := backoff.Delay(attempt)
@@ -191,16 +194,17 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 			timer.Stop()
 		case <-deadlineExpired:
 			timer.Stop()
+			// Exceeding the deadline is an outcome, so both hasOutcome and timedOut are true.
 			r.finishRun(rn, true, true, exitCode, detail, output)
 			return
 		}
 	}
 }
 
-// finishRun publishes the result of the last attempt as the result of the run. isFinal is false if the run
-// was interrupted.
-func (r *Runner) finishRun(rn *run, isFinal, timedOut bool, exitCode int, detail, output string) {
-	r.publishResult(rn, isFinal, func(published *wire.LocalRun) {
+// finishRun publishes the result of the last attempt as the result of the run. hasOutcome is false if the run
+// was stopped from outside before it could succeed, use up its retries or exceed its deadline.
+func (r *Runner) finishRun(rn *run, hasOutcome, timedOut bool, exitCode int, detail, output string) {
+	r.publishResult(rn, hasOutcome, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunSucceeded
 		if timedOut {
 			detail = strings.TrimSuffix(job.ReasonDeadlineExceeded+"; "+detail, "; ")
@@ -224,8 +228,9 @@ func isClosed(c <-chan struct{}) bool {
 // defaultGracePeriod is the time between SIGTERM and SIGKILL for a job without shutdown.timeoutSeconds.
 const defaultGracePeriod = 10 * time.Second
 
-// runAttempt runs one process until it exits. stopped reports that it was stopped rather than exiting by
-// itself.
+// runAttempt runs one process until it exits. detail describes a failure, output is the end of what the
+// process printed, and stopped reports that it was stopped rather than exiting by itself. If no process ran,
+// exitCode is 127 (it could not start, as in a shell) or 128 (the run was already stopped).
 func (r *Runner) runAttempt(
 	j manifest.Job, rn *run, attempt int, deadlineExpired <-chan struct{},
 ) (exitCode int, detail, output string, stopped bool) {
@@ -264,6 +269,8 @@ func (r *Runner) runAttempt(
 	return process.ExitCode(), process.ExitDescription(), output, stopped
 }
 
+// buildEnv returns the environment of a run. In increasing precedence, it consists of the inherited
+// variables, the manifest's, the request's, and the names of the job and the run.
 func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	env := map[string]string{"PYTHONUNBUFFERED": "1"} // otherwise Python buffers its output, and the log lags behind
 	inheritedEnv := r.opts.Environ

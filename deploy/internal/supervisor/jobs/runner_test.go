@@ -101,6 +101,8 @@ func startScriptRun(
 	}
 }
 
+// newStartRequest returns a scaler's request to start the run name of the job "script", with the fencing
+// token 5.
 func newStartRequest(
 	t *testing.T, configuration job.Configuration, name string, request job.Request,
 ) wire.LocalRunStart {

@@ -30,6 +30,7 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 	for mainClass, want := range map[string]bool{
 		"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false,
 	} {
+		// The child inherits the socket. mainClass becomes its $0, and so appears in its command line.
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo started; read line", mainClass)
 		cmd.ExtraFiles = []*os.File{file}
 		stdin, _ := cmd.StdinPipe()

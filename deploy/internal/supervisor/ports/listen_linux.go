@@ -17,9 +17,9 @@ import (
 // (sock_diag), which takes about 0.1 ms. If that fails, it reads the tables in /proc, which are slower
 // because they also list every connection.
 func ListListeners() ([]Socket, error) {
-	all, err := listeningFromNetlink()
+	all, err := listListenersFromNetlink()
 	if err != nil {
-		all, err = listeningFromProc()
+		all, err = listListenersFromProc()
 		if err != nil {
 			return nil, err
 		}
@@ -31,6 +31,8 @@ func ListListeners() ([]Socket, error) {
 // MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It returns true if the
 // kernel cannot tell. It is about ten times as fast as ListListeners.
 func MayBeListening(port int) bool {
+	// The request is a struct inet_diag_req_v2: family, protocol, state mask, source port and address, and
+	// cookie.
 	request := make([]byte, queryOneSize)
 	request[0], request[1] = unix.AF_INET, unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(request[4:], 1<<stateListen)
@@ -57,7 +59,7 @@ const (
 	stateEstablished = 1  // TCP_ESTABLISHED
 )
 
-func listeningFromNetlink() (all []Socket, err error) {
+func listListenersFromNetlink() (all []Socket, err error) {
 	request := make([]byte, queryAllSize)
 	request[0] = unix.AF_INET
 	binary.NativeEndian.PutUint32(request[diagStatesOffset:], 1<<stateListen)

@@ -58,7 +58,7 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 
 func mustListFromProc(t *testing.T) []Socket {
 	t.Helper()
-	sockets, err := listeningFromProc()
+	sockets, err := listListenersFromProc()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func BenchmarkMayBeListening(b *testing.B) {
 
 func BenchmarkListening(b *testing.B) {
 	for name, list := range map[string]func() ([]Socket, error){
-		"netlink": listeningFromNetlink, "tables": listeningFromProc,
+		"netlink": listListenersFromNetlink, "tables": listListenersFromProc,
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {

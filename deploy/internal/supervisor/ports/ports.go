@@ -1,4 +1,6 @@
-// SlimFaas' own processes get their ports from a Block, a run of ports reserved for one stack. A port is
+// Package ports chooses the TCP ports of a local stack, and finds out which processes listen on which ports.
+//
+// SlimFaas' own processes get their ports from a Block, a range of ports reserved for one stack. A port is
 // either fixed, and must then be free, or chosen automatically and kept across restarts in ports.json.
 // Functions get their ports from an Allocator.
 package ports
@@ -35,7 +37,7 @@ type Request struct {
 // BusyError reports that another process listens on a fixed port.
 type BusyError struct {
 	Port     int
-	NeededBy string
+	NeededBy string // what the port was requested for, such as "edge-0 (public)"
 	Holder   string // the listening process; empty if it is not visible to this user
 }
 
@@ -83,9 +85,9 @@ func (b *Block) AssignPorts(path string, requests []Request, avoid func(port int
 		return nil, err
 	}
 	for port := range taken {
-		b.portLocks.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
+		b.portLocks.setLock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
 	}
-	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portLocks.claim(port) }
+	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portLocks.tryClaim(port) }
 	assignPreferredPorts(requests, assignedPorts, tryClaim, assign)
 	keepLegacyPorts(requests, assignedPorts, previousPorts, tryClaim, assign)
 	var unassigned []Request

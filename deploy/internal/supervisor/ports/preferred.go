@@ -7,8 +7,9 @@ const maxPreferredOffset = 50
 // that an earlier release, which had no preferred ports, gave it. The supervisor still forwards that port.
 func LegacyPurpose(purpose string) string { return "former-" + purpose }
 
-// assignPreferredPorts assigns each request its preferred port, or the next free one. All requests try the same
-// offset before any tries the next, so that none takes the preferred port of another.
+// assignPreferredPorts assigns each request its preferred port, or the next free one. All requests try the
+// same offset before any tries the next, so that none takes the preferred port of another. tryClaim reserves
+// a port and reports whether it was available, and assign records a port in assignedPorts.
 func assignPreferredPorts(
 	requests []Request, assignedPorts Assignments, tryClaim func(int) bool, assign func(Request, int),
 ) {

@@ -28,8 +28,8 @@ func readTCPTables() (all procfs.NetTCP, err error) {
 	return all, err
 }
 
-// listeningFromProc returns the listening sockets from /proc/net. These tables do not reveal Socket.IPv6Only.
-func listeningFromProc() (all []Socket, err error) {
+// listListenersFromProc returns the listening sockets from /proc/net. These tables do not reveal Socket.IPv6Only.
+func listListenersFromProc() (all []Socket, err error) {
 	table, err := readTCPTables()
 	for _, row := range table {
 		if ip, ok := netip.AddrFromSlice(row.LocalAddr); ok && row.St == stateListen {

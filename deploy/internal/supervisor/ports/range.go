@@ -53,7 +53,7 @@ func (a *Allocator) Allocate() (int, error) {
 		for range a.maxPort - a.minPort + 1 {
 			port := a.nextCandidate
 			a.nextCandidate = nextPort(a.nextCandidate, a.minPort, a.maxPort)
-			if !a.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && a.claim(port) {
+			if !a.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && a.tryClaim(port) {
 				a.allocated[port] = true
 				return port, nil
 			}
@@ -62,6 +62,7 @@ func (a *Allocator) Allocate() (int, error) {
 	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", a.minPort, a.maxPort, len(a.allocated))
 }
 
+// open opens the shared lock file, unless it is already open.
 func (l *portLocks) open() error {
 	if l.file != nil {
 		return nil
@@ -77,8 +78,9 @@ func (l *portLocks) open() error {
 	return nil
 }
 
-// lock locks or unlocks a port, depending on lockType. It returns false if another stack holds the lock.
-func (l *portLocks) lock(port int, lockType int16) bool {
+// setLock locks a port if lockType is F_WRLCK, and unlocks it if lockType is F_UNLCK. It returns false if
+// another stack holds the lock.
+func (l *portLocks) setLock(port int, lockType int16) bool {
 	for {
 		err := unix.FcntlFlock(l.file.Fd(), fcntlLockCommand, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
 		if !errors.Is(err, unix.EINTR) {
@@ -87,13 +89,13 @@ func (l *portLocks) lock(port int, lockType int16) bool {
 	}
 }
 
-// claim reserves a port. It returns false if another stack has reserved it or something listens on it.
-func (l *portLocks) claim(port int) bool {
-	if !l.lock(port, unix.F_WRLCK) {
+// tryClaim reserves a port. It returns false if another stack has reserved it or something listens on it.
+func (l *portLocks) tryClaim(port int) bool {
+	if !l.setLock(port, unix.F_WRLCK) {
 		return false
 	}
 	if !isFree(port) {
-		l.lock(port, unix.F_UNLCK)
+		l.setLock(port, unix.F_UNLCK)
 		return false
 	}
 	return true
@@ -105,6 +107,6 @@ func (a *Allocator) Release(port int) {
 	defer a.mu.Unlock()
 	if a.allocated[port] {
 		delete(a.allocated, port)
-		a.lock(port, unix.F_UNLCK)
+		a.setLock(port, unix.F_UNLCK)
 	}
 }

@@ -43,7 +43,7 @@ const outputDrainTimeout = time.Second
 // Options configure a Manager. All fields except Output are required.
 type Options struct {
 	StateDir string // absolute path; part of the mark of every child
-	PidDir   string
+	PidDir   string // holds a pid file for each running child
 	LogDir   string
 	// Output, if set, receives every line that a process prints, labeled with the process name. It must be
 	// safe for concurrent use. If it is nil, each process name gets a log file in LogDir.
@@ -64,11 +64,11 @@ type Manager struct {
 	loops             sync.WaitGroup
 	processGoroutines sync.WaitGroup // goroutines that copy output and wait for shutdown
 
-	mu           sync.Mutex // guards the fields below; held while forking and reaping
-	running      map[int]*Process
-	liveMarks    map[string]bool // marks of the processes whose shutdown is not complete
-	startCount   int
-	logs         map[string]*logFile
+	mu           sync.Mutex                // guards the fields below; held while forking and reaping
+	running      map[int]*Process          // the children that have not been reaped, by pid
+	liveMarks    map[string]bool           // marks of the processes whose shutdown is not complete
+	startCount   int                       // makes each mark unique
+	logs         map[string]*logFile       // the open logs, by process name
 	lastWarnings map[notice.Owner][]string // the warnings of the last ReportNewWarnings call for each owner
 	closed       bool
 }
@@ -100,8 +100,8 @@ type Process struct {
 	StartedAt time.Time
 
 	manager    *Manager
-	mark       string
-	startTicks uint64             // kernel start time
+	mark       string             // its value of envProcessMark: the name, "#" and a serial number
+	startTicks uint64             // start time in the system's own unit; see procInfo
 	exited     chan struct{}      // closed when the process itself has been reaped
 	status     syscall.WaitStatus // valid once exited is closed
 	done       chan struct{}      // closed when its descendants have exited too
@@ -113,6 +113,7 @@ type Process struct {
 	outputTail tailBuffer
 }
 
+// startRequest asks forkLoop to start a process.
 type startRequest struct {
 	path     string
 	attr     *syscall.ProcAttr
@@ -363,8 +364,8 @@ func (m *Manager) Close() error {
 // Done is closed when the process and all of its descendants have exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// StartTicks returns the start time that the kernel recorded for the process. It distinguishes processes that
-// had the same pid.
+// StartTicks returns the start time that the kernel recorded for the process: clock ticks since boot on
+// Linux, and microseconds since the Unix epoch on macOS. It distinguishes processes that had the same pid.
 func (p *Process) StartTicks() uint64 { return p.startTicks }
 
 // WaitOutputTail waits until all output has been read, and returns its last Spec.OutputTailBytes bytes.

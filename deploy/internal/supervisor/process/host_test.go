@@ -41,6 +41,7 @@ func testMain(m *testing.M) int {
 	return code
 }
 
+// nameCounter numbers the processes that the tests start, to make their names unique.
 var nameCounter atomic.Int64
 
 // startCommand starts a process under a unique name. Logs are appended to, so names must differ even with
@@ -50,6 +51,7 @@ func startCommand(t *testing.T, name string, argv ...string) *Process {
 	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testManager.opts.StateDir, GracePeriod: time.Minute})
 }
 
+// startSpec starts spec under a unique name, as a function's process with the environment of the test.
 func startSpec(t *testing.T, spec Spec) *Process {
 	t.Helper()
 	spec.Name = fmt.Sprintf("%s-%d", spec.Name, nameCounter.Add(1))

@@ -64,6 +64,7 @@ func KillLeftovers(stateDir, pidDir string) ([]string, error) {
 	for _, pid := range markedPIDs(stateDir) {
 		killedNames = append(killedNames, fmt.Sprintf("process %d of %s", pid, envValue(pid, envProcessMark)))
 	}
+	// The leftovers are not children of this program, so there is nothing to reap.
 	return killedNames, killMarked(stateDir, func() bool { return false })
 }
 

@@ -126,6 +126,7 @@ type logFile struct {
 	size int64
 }
 
+// openLog returns the shared log of a process name. The caller must release it with closeLog.
 func (m *Manager) openLog(name string) *logFile {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,6 +139,7 @@ func (m *Manager) openLog(name string) *logFile {
 	return l
 }
 
+// closeLog releases a log, and closes its file if that was the last reference.
 func (m *Manager) closeLog(l *logFile) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -200,6 +202,7 @@ func (l *logFile) writeLifecycleLine(format string, args ...any) {
 	_, _ = l.Write([]byte(line))
 }
 
+// open opens the file for appending. On error l.file stays nil, and the next Write tries again.
 func (l *logFile) open() {
 	f, err := os.OpenFile(l.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

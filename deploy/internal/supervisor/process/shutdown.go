@@ -67,7 +67,7 @@ type processTree struct {
 }
 
 // terminate sends SIGTERM and waits for the tree to exit. It reports whether the grace period ran out.
-func (t *processTree) terminate(grace time.Duration) (graceExpired bool) {
+func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	if !t.refresh() {
 		return false
 	}
@@ -76,7 +76,7 @@ func (t *processTree) terminate(grace time.Duration) (graceExpired bool) {
 	if !t.groupIsEmpty {
 		sendTerm(-t.root.PID)
 	}
-	deadline := time.NewTimer(grace)
+	deadline := time.NewTimer(gracePeriod)
 	defer deadline.Stop()
 	exited := t.root.exited
 	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
@@ -99,7 +99,8 @@ func (t *processTree) terminate(grace time.Duration) (graceExpired bool) {
 }
 
 // signalOrphans sends SIGTERM, once, to each process outside the group that has no parent left to stop it.
-// A parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
+// unsignaled holds the processes outside the group that have not had SIGTERM yet, by pid, and is updated. A
+// parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
 func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
 	for pid, recorded := range unsignaled {
 		info, running := t.members[pid]

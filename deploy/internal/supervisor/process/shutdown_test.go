@@ -10,9 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 )
 
-// slowShutdownScript is a script that takes 0.2 s after SIGTERM to write the file "saved".
+// slowShutdownScript is a script that takes 0.2 s after SIGTERM to write the file "saved". It prints "set"
+// once its signal handler is installed.
 const slowShutdownScript = `trap 'trap "" TERM; sleep 0.2; echo >saved; exit' TERM; echo set; while :; do sleep 0.05; done`
 
+// startScript runs a shell script in a new directory, dir, which holds slowShutdownScript as app.sh.
 func startScript(t *testing.T, script string, spec Spec) (p *Process, dir string) {
 	t.Helper()
 	spec.Name, spec.Dir, spec.Argv = "script", t.TempDir(), []string{"sh", "-c", script}

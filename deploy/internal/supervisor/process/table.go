@@ -12,8 +12,10 @@ import (
 type procInfo struct {
 	pid, parentPID, groupID int
 	name                    string // name of the executable, possibly truncated
-	startTicks              uint64 // start time; distinguishes processes that had the same pid
-	isZombie                bool   // exited, but not yet reaped
+	// startTicks is the start time: clock ticks since boot on Linux, and microseconds since the Unix epoch on
+	// macOS. It serves only to distinguish processes that had the same pid.
+	startTicks uint64
+	isZombie   bool // exited, but not yet reaped
 
 	// The CPU time of the process, and that of the children it has reaped. Both are set only on Linux.
 	cpuTime, childCPUTime time.Duration
@@ -37,13 +39,13 @@ func envValue(pid int, name string) string {
 
 // markedPIDs returns the running processes, except this one, that carry the mark of a supervisor of stateDir.
 // A mark is a pair of environment variables that a supervisor gives each child, and that descendants inherit.
-func markedPIDs(stateDir string) (found []int) {
+func markedPIDs(stateDir string) (pids []int) {
 	for _, info := range listProcesses() {
 		if !info.isZombie && info.pid != os.Getpid() && envValue(info.pid, envStateDir) == stateDir {
-			found = append(found, info.pid)
+			pids = append(pids, info.pid)
 		}
 	}
-	return found
+	return pids
 }
 
 // TreePIDs returns the pids of p and all of its descendants. Descendants are found through their parents, and

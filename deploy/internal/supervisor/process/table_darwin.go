@@ -29,6 +29,8 @@ func readProcess(pid int) (procInfo, error) {
 	return procInfoOf(k), nil
 }
 
+// procInfoOf converts the kernel's entry. macOS has no start time in clock ticks, so startTicks holds
+// microseconds since the Unix epoch.
 func procInfoOf(k *unix.KinfoProc) procInfo {
 	startTime := k.Proc.P_starttime
 	return procInfo{
@@ -65,8 +67,8 @@ func readEnviron(pid int) []string {
 	return strings.Split(string(rest), "\x00")
 }
 
-// listDescendants always returns false. On macOS one system call lists all processes, so the caller's
-// fallback is cheap.
+// listDescendants returns false to say that macOS cannot list the descendants of one process. TreePIDs then
+// searches the whole process table, which takes only one system call here.
 func (p *Process) listDescendants() ([]int, bool) { return nil, false }
 
 // listPossibleDescendants lists the processes that may belong to p. Orphans go to launchd, so that is all of them.

@@ -19,6 +19,7 @@ func Usage(pid int) (memoryBytes int64, cpuTime time.Duration, err error) {
 // Usage returns the memory in bytes and the CPU time of p and its descendants. The CPU time includes
 // descendants that have exited.
 func (p *Process) Usage() (memoryBytes int64, cpuTime time.Duration, err error) {
+	// false skips the costly scan of every process on the machine.
 	for _, pid := range p.TreePIDs(false) {
 		if info, err := readProcess(pid); err == nil {
 			pss, _ := readPSS(pid) // zero if the process has just exited
