@@ -189,6 +189,7 @@ func hasExited(pid int) bool {
 	return err != nil || stat.State == "Z"
 }
 
+// pidOf returns the PID recorded for the named process of the stack, or 0 if there is none.
 func (s *testStack) pidOf(name string) int {
 	content, _ := os.ReadFile(filepath.Join(s.stateDir, "pids", name+".pid"))
 	var pid int

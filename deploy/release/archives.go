@@ -17,18 +17,18 @@ import (
 	"time"
 )
 
-// extrasDir is the directory of an archive that holds everything but the program, so that unpacking it in a
-// project does not overwrite the project's LICENSE.
+// extrasDir is the directory inside an archive that holds everything but the executable, so that unpacking
+// the archive in a project does not overwrite the project's LICENSE.
 const extrasDir = "slimfaas-files/"
 
 // archiveEntry is a file, directory or symbolic link in an archive.
 type archiveEntry struct {
-	name       string // path in the archive; a trailing slash marks a directory
-	sourcePath string // the file to copy; if empty, content is used
-	content    []byte
-	linkTarget string // set for a symbolic link
-	executable bool
-	ownerID    int
+	name           string // path in the archive; a trailing slash marks a directory
+	sourcePath     string // the file to copy; if empty, content is used
+	content        []byte
+	linkTarget     string // set for a symbolic link
+	executable     bool
+	userAndGroupID int
 }
 
 // writeArchives writes an archive of the slimfaas program for each target.
@@ -108,7 +108,7 @@ func writeTar(w io.Writer, entries []archiveEntry, modTime time.Time) error {
 	out := tar.NewWriter(w)
 	for _, e := range entries {
 		header := &tar.Header{
-			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.ownerID, Gid: e.ownerID, Typeflag: tar.TypeReg,
+			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.userAndGroupID, Gid: e.userAndGroupID, Typeflag: tar.TypeReg,
 			Linkname: e.linkTarget,
 		}
 		switch {

@@ -70,10 +70,11 @@ func (r *release) buildPrograms(ctx context.Context) error {
 	return nil
 }
 
-// runCommand runs a command in the repository root and returns its output.
-func (r *release) runCommand(ctx context.Context, environ []string, name string, args ...string) (string, error) {
+// runCommand runs a command in the repository root and returns its standard output. extraEnv, which may be
+// nil, is added to the environment.
+func (r *release) runCommand(ctx context.Context, extraEnv []string, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
-	c.Dir, c.Env = r.root, append(os.Environ(), environ...)
+	c.Dir, c.Env = r.root, append(os.Environ(), extraEnv...)
 	var out, stderr bytes.Buffer
 	c.Stdout, c.Stderr = &out, &stderr
 	if err := c.Run(); err != nil {

@@ -76,7 +76,7 @@ func (b *imageBuilder) buildStage(stage, contextDir, arch string) (v1.Image, err
 	var layers []mutate.Addendum
 	for _, c := range b.stages[i].Commands {
 		if copyCmd, ok := c.(*instructions.CopyCommand); ok {
-			copiedLayers, err := b.copyLayers(copyCmd, contextDir)
+			copiedLayers, err := b.layersForCopy(copyCmd, contextDir)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", copyCmd, err)
 			}
@@ -134,8 +134,8 @@ func applyInstruction(config *v1.Config, c instructions.Command) error {
 	return nil
 }
 
-// copyLayers returns one layer for each source of a COPY instruction.
-func (b *imageBuilder) copyLayers(
+// layersForCopy returns one layer for each source of a COPY instruction.
+func (b *imageBuilder) layersForCopy(
 	c *instructions.CopyCommand, contextDir string,
 ) (layers []mutate.Addendum, err error) {
 	if c.From != "" || c.Chmod != "" || len(c.SourceContents) > 0 {
@@ -179,17 +179,19 @@ func entriesForCopy(source, destDir string, ownerID int) (entries []archiveEntry
 	}
 	if !info.IsDir() {
 		name := path.Join(destDir, filepath.Base(source))
-		return []archiveEntry{{name: name, sourcePath: source, executable: info.Mode()&0o100 != 0, ownerID: ownerID}}, nil
+		return []archiveEntry{
+			{name: name, sourcePath: source, executable: info.Mode()&0o100 != 0, userAndGroupID: ownerID},
+		}, nil
 	}
 	destDir = strings.TrimSuffix(destDir, "/")
 	if destDir != "" {
-		entries = append(entries, archiveEntry{name: destDir + "/", ownerID: ownerID})
+		entries = append(entries, archiveEntry{name: destDir + "/", userAndGroupID: ownerID})
 	}
 	err = fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
-		e := archiveEntry{name: path.Join(destDir, name), sourcePath: filepath.Join(source, name), ownerID: ownerID}
+		e := archiveEntry{name: path.Join(destDir, name), sourcePath: filepath.Join(source, name), userAndGroupID: ownerID}
 		info, err := d.Info()
 		switch {
 		case err != nil:

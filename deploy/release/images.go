@@ -124,11 +124,12 @@ func (r *release) pushImages(ctx context.Context) error {
 	return nil
 }
 
-func (r *release) pushImage(ctx context.Context, image, dir string) error {
-	if err := extractTar(filepath.Join(r.outDir, imageArchiveName(image)), dir); err != nil {
+// pushImage unpacks an image's archive into the empty directory tempDir, and pushes it from there.
+func (r *release) pushImage(ctx context.Context, image, tempDir string) error {
+	if err := extractTar(filepath.Join(r.outDir, imageArchiveName(image)), tempDir); err != nil {
 		return err
 	}
-	index, err := layout.ImageIndexFromPath(dir)
+	index, err := layout.ImageIndexFromPath(tempDir)
 	if err != nil {
 		return fmt.Errorf("reading the archive: %w", err)
 	}

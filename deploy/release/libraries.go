@@ -24,41 +24,42 @@ import (
 // deploy/Dockerfile copies both files.
 const libraryLicencesFile = "LICENSES-OF-LIBRARIES.txt"
 
-// library is a module that is linked into a program.
+// library is a module that is linked into a program. The exported fields are decoded from `go list -json`.
 type library struct {
-	Path    string `json:"Path"`
-	Version string `json:"Version"`
-	Dir     string `json:"Dir"`
-	Main    bool   `json:"Main"` // true for a module of this repository
+	Path         string `json:"Path"`
+	Version      string `json:"Version"`
+	Dir          string `json:"Dir"`
+	IsMainModule bool   `json:"Main"` // true for a module of this repository
 
-	packageDirs  map[string]bool   // of the linked packages
+	packageDirs  map[string]bool   // the directories of the module's linked packages
 	licenceTexts map[string]string // by file path within the module
 	licenceIDs   []string          // SPDX identifiers
 }
 
 const stdlibModule = "std" // the conventional module name of Go's standard library
 
-// purl returns the package URL that identifies the library, also in the software bill of materials (SBOM).
-func (l *library) purl() string { return "pkg:golang/" + l.Path + "@" + l.Version }
+// packageURL returns the package URL (purl) that identifies the library, also in the software bill of
+// materials (SBOM).
+func (l *library) packageURL() string { return "pkg:golang/" + l.Path + "@" + l.Version }
 
 // writeLicencesAndSBOM writes the dependencies' licences and the software bill of materials.
 func (r *release) writeLicencesAndSBOM(ctx context.Context) error {
-	librariesByPURL, err := r.linkedLibraries(ctx)
+	librariesByURL, err := r.linkedLibraries(ctx)
 	if err != nil {
 		return err
 	}
 	var errs error
-	for _, l := range librariesByPURL {
+	for _, l := range librariesByURL {
 		errs = errors.Join(errs, l.readLicences())
 	}
 	if errs != nil {
 		return errs
 	}
-	if err := os.WriteFile(filepath.Join(r.workDir, libraryLicencesFile), []byte(formatLicences(librariesByPURL)),
+	if err := os.WriteFile(filepath.Join(r.workDir, libraryLicencesFile), []byte(formatLicences(librariesByURL)),
 		0o644); err != nil {
 		return fmt.Errorf("writing the licences: %w", err)
 	}
-	return r.writeSBOM(librariesByPURL)
+	return r.writeSBOM(librariesByURL)
 }
 
 // linkedLibraries returns the dependencies of all programs, by package URL. It asks the go command which
@@ -71,7 +72,7 @@ func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, err
 	root, version, _ := strings.Cut(strings.TrimSpace(goEnvOutput), "\n")
 	version = strings.TrimPrefix(version, "go")
 	stdlib := &library{Path: stdlibModule, Version: version, Dir: root, packageDirs: map[string]bool{root: true}}
-	librariesByPURL := map[string]*library{stdlib.purl(): stdlib}
+	librariesByURL := map[string]*library{stdlib.packageURL(): stdlib}
 	for _, t := range targets {
 		out, err := r.runCommand(ctx, goEnv(&t), "go",
 			append([]string{"list", "-deps", "-json=Dir,Module"}, t.programs...)...)
@@ -88,18 +89,18 @@ func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, err
 			} else if err != nil {
 				return nil, fmt.Errorf("reading what is linked: %w", err)
 			}
-			if p.Module == nil || p.Module.Main {
+			if p.Module == nil || p.Module.IsMainModule {
 				continue // the standard library, or this repository
 			}
-			ref := p.Module.purl()
-			if librariesByPURL[ref] == nil {
+			ref := p.Module.packageURL()
+			if librariesByURL[ref] == nil {
 				p.Module.packageDirs = map[string]bool{}
-				librariesByPURL[ref] = p.Module
+				librariesByURL[ref] = p.Module
 			}
-			librariesByPURL[ref].packageDirs[p.Dir] = true
+			librariesByURL[ref].packageDirs[p.Dir] = true
 		}
 	}
-	return librariesByPURL, nil
+	return librariesByURL, nil
 }
 
 // licenceFilePattern matches the names of licence and notice files.
@@ -157,15 +158,15 @@ func (l *library) sourceURL() string {
 
 // formatLicences returns the content of libraryLicencesFile. Each distinct text appears once, after the files that
 // contain it.
-func formatLicences(librariesByPURL map[string]*library) string {
+func formatLicences(librariesByURL map[string]*library) string {
 	var out strings.Builder
 	out.WriteString(
 		"SlimFaas contains these libraries. Each has its version and its licences, and below them its source.\n" +
 			"Then come the texts.\n\n")
 	filesByText := map[string][]string{}
 	var texts []string
-	for _, ref := range slices.Sorted(maps.Keys(librariesByPURL)) {
-		l := librariesByPURL[ref]
+	for _, ref := range slices.Sorted(maps.Keys(librariesByURL)) {
+		l := librariesByURL[ref]
 		fmt.Fprintf(&out, "%s %s (%s)\n    %s\n", l.Path, l.Version, strings.Join(l.licenceIDs, ", "), l.sourceURL())
 		for _, name := range slices.Sorted(maps.Keys(l.licenceTexts)) {
 			text := l.licenceTexts[name]
@@ -183,7 +184,7 @@ func formatLicences(librariesByPURL map[string]*library) string {
 
 // writeSBOM writes the software bill of materials: each program, with the dependencies that its build info
 // lists.
-func (r *release) writeSBOM(librariesByPURL map[string]*library) error {
+func (r *release) writeSBOM(librariesByURL map[string]*library) error {
 	bom := cyclonedx.NewBOM()
 	product := cyclonedx.Component{
 		BOMRef: "slimfaas", Type: cyclonedx.ComponentTypeApplication, Name: "slimfaas", Version: r.version,
@@ -206,7 +207,8 @@ func (r *release) writeSBOM(librariesByPURL map[string]*library) error {
 			ref := f.Name() + "_" + t.String()
 			libraries := []string{"pkg:golang/" + stdlibModule + "@" + strings.TrimPrefix(info.GoVersion, "go")}
 			for _, m := range info.Deps {
-				if l := (&library{Path: m.Path, Version: m.Version}).purl(); librariesByPURL[l] != nil { // skips this repository
+				if l := (&library{Path: m.Path, Version: m.Version}).packageURL(); librariesByURL[l] != nil {
+					// skips this repository
 					libraries = append(libraries, l)
 				}
 			}
@@ -219,8 +221,8 @@ func (r *release) writeSBOM(librariesByPURL map[string]*library) error {
 		}
 	}
 	dependencies = append([]cyclonedx.Dependency{{Ref: product.BOMRef, Dependencies: &programs}}, dependencies...)
-	for _, ref := range slices.Sorted(maps.Keys(librariesByPURL)) {
-		l := librariesByPURL[ref]
+	for _, ref := range slices.Sorted(maps.Keys(librariesByURL)) {
+		l := librariesByURL[ref]
 		var names cyclonedx.Licenses
 		for _, id := range l.licenceIDs {
 			names = append(names, cyclonedx.LicenseChoice{License: &cyclonedx.License{ID: id}})

@@ -82,7 +82,7 @@ var versionPattern = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Z
 // release holds the parameters of the release that is being built or pushed.
 type release struct {
 	version   string    // such as v0.1.0
-	imageRepo string    // such as ghcr.io/slimfaas
+	imageRepo string    // the prefix of image names, such as ghcr.io/slimfaas
 	root      string    // the repository's root directory
 	outDir    string    // the artifacts to publish
 	workDir   string    // intermediate files

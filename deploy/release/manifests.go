@@ -51,6 +51,7 @@ var (
 	// localBuildLines matches the lines of docker-compose.yaml that only work in a checkout, because they
 	// build the images instead of pulling them.
 	localBuildLines = regexp.MustCompile(`(?m)^ *(build: .*|pull_policy: .*|# The images are built here .*)\n`)
+	// imageRefPattern matches a SlimFaas image in docker-compose.yaml, and captures its name.
 	imageRefPattern = regexp.MustCompile(`\$\{SLIMFAAS_REGISTRY:-slimfaas\}/([\w-]+):\$\{SLIMFAAS_TAG:-dev\}`)
 )
 
@@ -75,7 +76,8 @@ func releaseComposeFile(text, version, imageRepo string, tagAndDigestByImage map
 	return title + "\n" + text, errs
 }
 
-// renderKubernetes renders the demo overlay with the published images.
+// renderKubernetes renders the kustomize overlay deploy/kubernetes/overlays/demo with the published images,
+// and returns the YAML.
 func (r *release) renderKubernetes(tagAndDigestByImage map[string]string) (string, error) {
 	files := filesys.MakeFsInMemory()
 	sources, err := listEntries(filepath.Join(r.root, "deploy"), "kubernetes", "")

@@ -80,9 +80,10 @@ func (r *release) writePackage(t target, format string) error {
 // directories.
 func (r *release) packageContents(t target, format string) (files.Contents, error) {
 	var contents files.Contents
-	add := func(src, dst, kind string, mode os.FileMode) {
+	// An empty contentType means a regular file.
+	addContent := func(src, dst, contentType string, mode os.FileMode) {
 		info := &files.ContentFileInfo{Mode: mode, MTime: r.timestamp}
-		contents = append(contents, &files.Content{Source: src, Destination: dst, Type: kind, FileInfo: info})
+		contents = append(contents, &files.Content{Source: src, Destination: dst, Type: contentType, FileInfo: info})
 	}
 	completionDir := filepath.Join(r.workDir, "share/completion")
 	packageFilesDir := filepath.Join(r.root, "deploy/release/package")
@@ -91,17 +92,18 @@ func (r *release) packageContents(t target, format string) (files.Contents, erro
 		zshCompletionPath = "/usr/share/zsh/site-functions/_slimfaas"
 	}
 	for _, dir := range []string{"/etc/slimfaas", "/usr/share/doc/slimfaas"} { // owned by the package
-		add("", dir, files.TypeDir, 0o755)
+		addContent("", dir, files.TypeDir, 0o755)
 	}
-	add(r.cliPath(t), "/usr/bin/slimfaas", "", 0o755)
-	add(filepath.Join(packageFilesDir, "slimfaas.service"), "/usr/lib/systemd/system/slimfaas.service", "", 0o644)
-	add(filepath.Join(packageFilesDir, "slimfaas.local.yaml"), "/etc/slimfaas/slimfaas.local.yaml",
+	addContent(r.cliPath(t), "/usr/bin/slimfaas", "", 0o755)
+	addContent(filepath.Join(packageFilesDir, "slimfaas.service"), "/usr/lib/systemd/system/slimfaas.service", "", 0o644)
+	addContent(filepath.Join(packageFilesDir, "slimfaas.local.yaml"), "/etc/slimfaas/slimfaas.local.yaml",
 		files.TypeConfigNoReplace, 0o644)
-	add(filepath.Join(completionDir, "slimfaas.bash"), "/usr/share/bash-completion/completions/slimfaas", "", 0o644)
-	add(filepath.Join(completionDir, "slimfaas.zsh"), zshCompletionPath, "", 0o644)
-	add(filepath.Join(completionDir, "slimfaas.fish"), "/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
-	add(filepath.Join(r.root, "LICENSE"), "/usr/share/doc/slimfaas/copyright", "", 0o644)
-	add(filepath.Join(r.workDir, libraryLicencesFile), "/usr/share/doc/slimfaas/"+libraryLicencesFile, "", 0o644)
+	addContent(filepath.Join(completionDir, "slimfaas.bash"), "/usr/share/bash-completion/completions/slimfaas", "", 0o644)
+	addContent(filepath.Join(completionDir, "slimfaas.zsh"), zshCompletionPath, "", 0o644)
+	addContent(filepath.Join(completionDir, "slimfaas.fish"),
+		"/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
+	addContent(filepath.Join(r.root, "LICENSE"), "/usr/share/doc/slimfaas/copyright", "", 0o644)
+	addContent(filepath.Join(r.workDir, libraryLicencesFile), "/usr/share/doc/slimfaas/"+libraryLicencesFile, "", 0o644)
 	manPages, err := listEntries(filepath.Join(r.workDir, "share"), "man", "")
 	if err != nil {
 		return nil, err
@@ -115,7 +117,7 @@ func (r *release) packageContents(t target, format string) (files.Contents, erro
 		if err := gzipManPage(page, name); err != nil {
 			return nil, err
 		}
-		add(name, "/usr/share/man/man1/"+page.name+".gz", "", 0o644)
+		addContent(name, "/usr/share/man/man1/"+page.name+".gz", "", 0o644)
 	}
 	return contents, nil
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// hiddenCommands returns commands that users try because other tools have them.
+// hiddenCommands returns commands that are left out of the help, but that users try because other tools have
+// them.
 func hiddenCommands() []*cobra.Command {
 	return []*cobra.Command{
 		{

@@ -28,31 +28,33 @@ const (
 	tunnelTimeout    = 30 * time.Second
 )
 
-// edgeLocator finds the edge (the SlimFaas proxy) that a command should talk to.
-type edgeLocator struct {
-	environ   []string
-	ports     []int
-	namespace string // the Kubernetes namespace from -n, or empty
+// edgeConnector finds and connects to the edge (the SlimFaas proxy) that a command should talk to. For
+// Kubernetes, it opens a tunnel with `kubectl port-forward`. Commands that depend on where the edge runs are
+// built by its methods.
+type edgeConnector struct {
+	environ             []string
+	fallbackPorts       []int
+	kubernetesNamespace string // from the -n flag; if set, connect opens a tunnel
 
 	tunnelClosed <-chan struct{} // closed when the port-forward into the namespace ends
 }
 
 // connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
 // working directory, and the default ports.
-func (l *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
-	address, apiKey := cli.EdgeFromEnv(l.environ)
-	if l.namespace != "" {
-		address, closed, stop, err := openTunnel(ctx, l.namespace)
+func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) {
+	address, apiKey := cli.EdgeFromEnv(connector.environ)
+	if connector.kubernetesNamespace != "" {
+		address, closed, stop, err := openTunnel(ctx, connector.kubernetesNamespace)
 		if err != nil {
 			return nil, err
 		}
-		l.tunnelClosed = closed
+		connector.tunnelClosed = closed
 		return cli.NewEdge(address, apiKey, stop)
 	}
 	if address != "" {
 		return cli.NewEdge(address, apiKey, nil)
 	}
-	switch stacks := localStacks(ctx, l.environ); {
+	switch stacks := localStacks(ctx, connector.environ); {
 	case len(stacks) == 1:
 		return cli.NewEdge(stacks[0].Status.URL, apiKey, nil)
 	case len(stacks) > 1:
@@ -62,7 +64,7 @@ func (l *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
 		}
 		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(choices, " or "))
 	}
-	for _, port := range l.ports {
+	for _, port := range connector.fallbackPorts {
 		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), apiKey, nil)
 		if err != nil {
 			return nil, err

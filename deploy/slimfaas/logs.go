@@ -22,7 +22,7 @@ import (
 // extendLogsCommand makes the `logs` command also show logs that the edge's API does not serve, such as those
 // of edge, queue and scaler themselves. Those logs are kept by whatever runs the processes, so the command
 // calls kubectl, tail or docker, depending on the installation.
-func (l *edgeLocator) extendLogsCommand(c *cobra.Command) {
+func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
 	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -35,7 +35,7 @@ func (l *edgeLocator) extendLogsCommand(c *cobra.Command) {
 		}
 		follow, _ := c.Flags().GetBool("follow") // cannot fail: the command defines both flags
 		tailLines, _ := c.Flags().GetInt("tail")
-		commands, err := l.logCommands(c.Context(), args[0], tailLines, follow)
+		commands, err := connector.logCommands(c.Context(), args[0], tailLines, follow)
 		if err != nil {
 			return cmp.Or(edgeErr, err)
 		}
@@ -60,17 +60,19 @@ func runLogCommand(ctx context.Context, out, stderr io.Writer, argv []string) er
 }
 
 // logCommands returns the command lines that print the logs of a function or component.
-func (l *edgeLocator) logCommands(ctx context.Context, name string, tailLines int, follow bool) ([][]string, error) {
+func (connector *edgeConnector) logCommands(
+	ctx context.Context, name string, tailLines int, follow bool,
+) ([][]string, error) {
 	tailArg := strconv.Itoa(tailLines)
-	if l.namespace != "" {
-		selector, err := l.kubectlTarget(ctx, name)
+	if connector.kubernetesNamespace != "" {
+		selector, err := connector.kubectlTarget(ctx, name)
 		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", tailArg}, selector...)
 		if follow {
 			argv = append(argv, "--follow")
 		}
 		return [][]string{argv}, err
 	}
-	if stacks := localStacks(ctx, l.environ); len(stacks) > 0 {
+	if stacks := localStacks(ctx, connector.environ); len(stacks) > 0 {
 		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
 		argv := []string{"tail", "-n", tailArg}
 		if follow {
@@ -94,11 +96,11 @@ func (l *edgeLocator) logCommands(ctx context.Context, name string, tailLines in
 var componentNamePattern = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
 
 // kubectlTarget returns the kubectl arguments that select a function or a component.
-func (l *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string, error) {
+func (connector *edgeConnector) kubectlTarget(ctx context.Context, name string) ([]string, error) {
 	if component, _, _ := strings.Cut(name, "-"); componentNamePattern.MatchString(name) {
-		return []string{"-n", l.namespace, "-l", "app.kubernetes.io/component=" + component}, nil
+		return []string{"-n", connector.kubernetesNamespace, "-l", "app.kubernetes.io/component=" + component}, nil
 	}
-	edge, err := l.connect(ctx)
+	edge, err := connector.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +113,7 @@ func (l *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string,
 		if f.Name == name {
 			shortName, namespace, qualified := strings.Cut(name, ".")
 			if !qualified {
-				namespace = l.namespace
+				namespace = connector.kubernetesNamespace
 			}
 			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + shortName}, nil
 		}

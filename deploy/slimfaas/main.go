@@ -44,17 +44,17 @@ func main() {
 
 // newRootCommand returns the command tree. ports are the local ports on which to look for an edge.
 func newRootCommand(environ []string, ports []int) *cobra.Command {
-	locator := &edgeLocator{environ: environ, ports: ports}
-	c := cli.New("slimfaas", "Ask and command SlimFaas", locator.connect)
+	connector := &edgeConnector{environ: environ, fallbackPorts: ports}
+	c := cli.New("slimfaas", "Ask and command SlimFaas", connector.connect)
 	c.Long, c.Version = longHelp, obs.Version
-	c.PersistentFlags().StringVarP(&locator.namespace, "namespace", "n", "",
+	c.PersistentFlags().StringVarP(&connector.kubernetesNamespace, "namespace", "n", "",
 		"ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(locator.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),
+	c.AddCommand(connector.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),
 		up.New(environ),
 		up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
 	c.AddCommand(hiddenCommands()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
-		locator.extendLogsCommand(logs)
+		connector.extendLogsCommand(logs)
 	}
 	c.AddCommand(files.New(environ))
 	return c

@@ -38,7 +38,7 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 	t.Setenv("PATH", "") // neither docker nor kubectl
 	const notRunning = "no SlimFaas runs on this machine: start one with `slimfaas up`"
 	for _, c := range []struct {
-		args               string // with its required arguments
+		args               string // a command line that has all required arguments
 		wantErrWithoutArgs string // empty if it needs no arguments
 		wantErr            string
 		wantStatus         int

@@ -15,13 +15,14 @@ import (
 )
 
 // openCommand returns the command that opens the dashboard in a browser. It always prints the URL, because
-// the browser may open on another screen, or not at all.
-func (l *edgeLocator) openCommand() *cobra.Command {
+// the browser may open on another screen, or not at all. With a Kubernetes namespace, the command then blocks
+// until Ctrl-C to keep the kubectl tunnel open.
+func (connector *edgeConnector) openCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open the live page in your browser", GroupID: cli.HelpGroupSystem,
 		Args: cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
-			edge, err := l.connect(c.Context())
+			edge, err := connector.connect(c.Context())
 			if err != nil {
 				return err
 			}
@@ -32,14 +33,14 @@ func (l *edgeLocator) openCommand() *cobra.Command {
 			address := resolveDashboardURL(c.Context(), edge.URL()+"/")
 			fmt.Fprintln(c.OutOrStdout(), address)
 			openBrowser(c.Context(), address)
-			if l.namespace == "" {
+			if connector.kubernetesNamespace == "" {
 				return nil
 			}
 			fmt.Fprintln(c.ErrOrStderr(), "The page is there until you press Ctrl-C.")
 			select {
 			case <-c.Context().Done():
 				return nil
-			case <-l.tunnelClosed:
+			case <-connector.tunnelClosed:
 				if c.Context().Err() != nil { // Ctrl-C ends kubectl, too
 					return nil
 				}

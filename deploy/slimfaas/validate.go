@@ -35,6 +35,7 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 				}
 				reports[i], hasErrors = report, hasErrors || report.HasErrors()
 			}
+			// A Service in one file may route past SlimFaas to a function in another, so check every pair.
 			for i, report := range reports {
 				for _, other := range reports {
 					if other != report {

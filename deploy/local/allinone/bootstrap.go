@@ -55,8 +55,8 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	return fmt.Errorf("executing docker-driver: %w", err)
 }
 
-// childEnviron returns the environment for all programs. It is environ with the settings that this program
-// has resolved replaced by their canonical names and values.
+// childEnviron returns the environment for docker-driver, edge, queue and scaler. It is environ with the
+// settings that this program has resolved replaced by their canonical names and values.
 func (c *config) childEnviron(environ []string, dockerHost string, port int) []string {
 	resolvedSettings := []string{
 		"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS",

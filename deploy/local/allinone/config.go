@@ -23,8 +23,10 @@ type config struct {
 	PublicAddress  string `env:"EDGE_PUBLIC_ADDRESS" shared:"true" doc:"Address on which callers are answered. Empty: every address, with the port of the first http URL in ASPNETCORE_URLS, else 5000."`
 	ASPNetCoreURLs string `env:"ASPNETCORE_URLS" shared:"true" doc:"Where the original program listens, as in http://0.0.0.0:30021. Only the port is taken."`
 	Orchestrator   string `env:"SCALER_ORCHESTRATOR" shared:"true" alias:"SlimFaas__Orchestrator" doc:"docker, or empty: this image has no other."`
-	DockerHost     string `env:"DOCKER_HOST" shared:"true" doc:"The Docker engine, as in unix:///var/run/docker.sock. Empty: the socket at DOCKER_SOCKET_PATH."`
-	DockerSocket   string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the engine's socket in this container, where DOCKER_HOST names none that is there."`
+	// DockerHost is the engine's URL, and DockerSocket the socket path to fall back on; see
+	// resolveDockerHost.
+	DockerHost   string `env:"DOCKER_HOST" shared:"true" doc:"The Docker engine, as in unix:///var/run/docker.sock. Empty: the socket at DOCKER_SOCKET_PATH."`
+	DockerSocket string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the engine's socket in this container, where DOCKER_HOST names none that is there."`
 }
 
 // Validate implements settings.Validator.

@@ -37,7 +37,7 @@ func TestDotNetEnvironmentIsAccepted(t *testing.T) {
 			t.Errorf("%s is missing among %q", line, got)
 		}
 	}
-	again, _, err := loadConfig(got) // as the second process does
+	again, _, err := loadConfig(got) // as the supervisor does with the environment it inherits
 	if port, _ := again.publicPort(); err != nil || port != 30021 || again.DataDir != "/database" {
 		t.Errorf("read again: %+v, %v", again, err)
 	}
@@ -46,7 +46,7 @@ func TestDotNetEnvironmentIsAccepted(t *testing.T) {
 func TestPort(t *testing.T) {
 	for _, test := range []struct {
 		public, urls string
-		want         int // 0: an error
+		want         int // the port, or 0 if an error is expected
 	}{
 		{"", "", 5000},
 		{"", "http://+:8080", 8080},

@@ -74,6 +74,7 @@ func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return exitOK
 }
 
+// saveBody writes body to the file at path, or to stdout if path is "-".
 func saveBody(body io.Reader, path string, stdout io.Writer) error {
 	if path == "-" {
 		_, err := io.Copy(stdout, body)

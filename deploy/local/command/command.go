@@ -27,15 +27,15 @@ const (
 // Stack is a running local stack.
 type Stack = local.Stack
 
-// Files returns the manifests that the values of -f name, or DefaultFile if there are none.
+// Files returns the manifest paths given as values of the -f flag, or DefaultFile if there are none.
 func Files(flags []string) []string { return local.ManifestFiles(flags) }
 
-// Main runs a command line of bin/local and returns its exit code.
+// Main runs the command as the standalone program bin/local, and returns its exit code.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
 	return local.Main(ctx, args, t)
 }
 
-// New returns the command. Entries of environ have the form NAME=value.
+// New returns the `slimfaas local` command. Entries of environ have the form NAME=value.
 func New(environ []string, programs Programs) *cobra.Command { return local.New(environ, programs) }
 
 // Read loads and merges the manifest files, expanding variables from envFiles and environ.
@@ -43,7 +43,8 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	return local.ReadManifest(files, envFiles, environ)
 }
 
-// Running returns the current user's running stacks for dir or one of its parents, or else the shared stack.
+// Running returns the current user's running stacks for dir or one of its parents. If there are none, it
+// returns the shared stack, in which `slimfaas up` runs applications, provided that it is running.
 func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
 	return local.FindRunningStacks(ctx, dir, environ)
 }

@@ -91,7 +91,7 @@ func run() error {
 	if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serving: %w", err)
 	}
-	d.callbacks.Wait()
+	d.pendingCallbacks.Wait()
 	return nil
 }
 
@@ -102,8 +102,12 @@ func allocateMemory(megabytes string) []byte {
 	return bytes.Repeat([]byte{1}, int(n)*1_000_000)
 }
 
-// runJob runs the program as a job. A number prints that Fibonacci number, "echo" prints its arguments, and
-// "fail" returns them as an error. For any other command, isJob is false.
+// runJob runs the program as a one-off job instead of a server. The job depends on command:
+//   - an integer n prints the nth Fibonacci number
+//   - "echo" prints args
+//   - "fail" returns args as an error
+//
+// For any other command, isJob is false.
 func runJob(command string, args []string) (isJob bool, err error) {
 	n, err := strconv.Atoi(command)
 	switch {
@@ -167,6 +171,7 @@ func parseMilliseconds(text string) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
+// sleep waits for d, or returns ctx's error if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil

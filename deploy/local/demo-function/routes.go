@@ -15,11 +15,11 @@ import (
 
 // Limits, because some tests send abusive requests.
 const (
-	maxBodyBytes        = 16 << 20
-	maxFibonacci        = 40 // computed recursively in about a second
-	maxEvents           = 1000
-	maxCallbacks        = 256
-	defaultTickInterval = 100 * time.Millisecond
+	maxBodyBytes          = 16 << 20
+	maxFibonacciInput     = 40 // computed recursively in about a second
+	maxStoredEvents       = 1000
+	maxPendingCallbacks   = 256
+	defaultStreamInterval = 100 * time.Millisecond
 )
 
 // demoServer holds the state of the demo function.
@@ -29,12 +29,12 @@ type demoServer struct {
 	functionName string
 	replicaIndex string
 
-	callbacks     sync.WaitGroup
-	callbackSlots chan struct{} // a semaphore that limits the pending callbacks
+	pendingCallbacks sync.WaitGroup
+	callbackSlots    chan struct{} // a semaphore that limits the pending callbacks
 
-	mu             sync.Mutex // guards the fields below
-	events         []event
-	eventsReceived int
+	mu              sync.Mutex // guards the fields below
+	events          []event
+	totalEventCount int
 }
 
 // event is one POST to /events.
@@ -48,7 +48,7 @@ type event struct {
 func newDemoServer(shutdown context.Context, slimfaasURL, function, replica string) *demoServer {
 	return &demoServer{
 		shutdownCtx: shutdown, slimfaasURL: slimfaasURL, functionName: function, replicaIndex: replica,
-		callbackSlots: make(chan struct{}, maxCallbacks),
+		callbackSlots: make(chan struct{}, maxPendingCallbacks),
 	}
 }
 
@@ -89,8 +89,8 @@ func (d *demoServer) routes() http.Handler {
 
 func (d *demoServer) serveFibonacci(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(r.PathValue("n"))
-	if err != nil || n < 0 || n > maxFibonacci {
-		http.Error(w, fmt.Sprintf("n must be 0–%d", maxFibonacci), http.StatusBadRequest)
+	if err != nil || n < 0 || n > maxFibonacciInput {
+		http.Error(w, fmt.Sprintf("n must be 0–%d", maxFibonacciInput), http.StatusBadRequest)
 		return
 	}
 	fmt.Fprintln(w, fibonacci(n))
@@ -134,7 +134,7 @@ func (d *demoServer) serveStatus(w http.ResponseWriter, r *http.Request) {
 func (d *demoServer) serveStream(w http.ResponseWriter, r *http.Request) {
 	interval := parseMilliseconds(r.URL.Query().Get("ms"))
 	if interval == 0 {
-		interval = defaultTickInterval
+		interval = defaultStreamInterval
 	}
 	count, _ := strconv.Atoi(r.URL.Query().Get("count")) // 0: endless
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -174,6 +174,7 @@ func (d *demoServer) serveEcho(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
+// recordEvent stores the request for listEvents, after a delay of ?ms= milliseconds.
 func (d *demoServer) recordEvent(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -184,8 +185,8 @@ func (d *demoServer) recordEvent(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	d.mu.Lock()
-	d.eventsReceived++
-	if len(d.events) == maxEvents {
+	d.totalEventCount++
+	if len(d.events) == maxStoredEvents {
 		d.events = d.events[1:]
 	}
 	d.events = append(d.events, event{
@@ -197,7 +198,7 @@ func (d *demoServer) recordEvent(w http.ResponseWriter, r *http.Request) {
 
 func (d *demoServer) listEvents(w http.ResponseWriter, _ *http.Request) {
 	d.mu.Lock()
-	body := map[string]any{"Total": d.eventsReceived, "Replica": d.replicaIndex, "Events": append([]event{}, d.events...)}
+	body := map[string]any{"Total": d.totalEventCount, "Replica": d.replicaIndex, "Events": append([]event{}, d.events...)}
 	d.mu.Unlock()
 	respondJSON(w, http.StatusOK, body)
 }
@@ -227,7 +228,7 @@ func (d *demoServer) serveCallbackLater(w http.ResponseWriter, r *http.Request) 
 	delay := parseMilliseconds(r.URL.Query().Get("ms"))
 	target := d.slimfaasURL + "/async-function-callback/" + url.PathEscape(function) + "/" +
 		url.PathEscape(id) + "/" + result
-	d.callbacks.Go(func() {
+	d.pendingCallbacks.Go(func() {
 		defer func() { <-d.callbackSlots }()
 		if sleep(d.shutdownCtx, delay) != nil {
 			return // without a callback, SlimFaas fails the call after its timeout

@@ -13,12 +13,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func startDemo(t *testing.T, slimfaas string) (*httptest.Server, context.CancelFunc) {
+// startDemo starts the demo server, and returns it with a function that simulates SIGTERM. slimfaasURL is the
+// base URL for callbacks, and may be empty.
+func startDemo(t *testing.T, slimfaasURL string) (*httptest.Server, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	d := newDemoServer(ctx, slimfaas, "demo", "3")
+	d := newDemoServer(ctx, slimfaasURL, "demo", "3")
 	s := httptest.NewServer(d.routes())
-	t.Cleanup(func() { cancel(); s.Close(); d.callbacks.Wait() })
+	t.Cleanup(func() { cancel(); s.Close(); d.pendingCallbacks.Wait() })
 	return s, cancel
 }
 

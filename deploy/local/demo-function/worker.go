@@ -22,11 +22,12 @@ import (
 // WebSocket and receives its calls there. Async calls and events are JSON messages, and sync calls are binary
 // frames.
 const (
-	typeRegister, typeRegistered, typeAsync, typeResult, typeEvent = 0, 1, 2, 3, 4
+	typeRegister, typeRegisterResponse, typeAsyncCall, typeAsyncResult, typeEvent = 0, 1, 2, 3, 4
 
 	frameRequestStart, frameRequestChunk, frameRequestEnd                 = 0x10, 0x11, 0x12
 	frameResponseStart, frameResponseChunk, frameResponseEnd, frameCancel = 0x20, 0x21, 0x22, 0x30
-	frameHeaderBytes                                                      = 42
+	// A frame header holds the type (1 byte), call ID (36), last-frame flag (1) and payload length (4).
+	frameHeaderBytes = 42
 
 	reconnectDelay = 5 * time.Second
 )
@@ -114,6 +115,7 @@ func serveConnection(ctx context.Context, url string, registration any) error {
 	return fmt.Errorf("serving the connection: %w", err)
 }
 
+// handleMessage handles a JSON message: the response to the registration, an event, or an async call.
 func handleMessage(ws *websocket.Conn, text []byte) error {
 	var m struct {
 		Type    int `json:"Type"`
@@ -130,23 +132,25 @@ func handleMessage(ws *websocket.Conn, text []byte) error {
 		return err
 	}
 	switch p := m.Payload; m.Type {
-	case typeRegistered:
+	case typeRegisterResponse:
 		if !p.Success {
 			return fmt.Errorf("%w: %s", errRegistrationRefused, p.Error)
 		}
 		fmt.Println("registered as a worker")
 	case typeEvent:
 		fmt.Printf("event %s: %.200s\n", p.EventName, p.Body)
-	case typeAsync:
+	case typeAsyncCall:
 		fmt.Printf("async call of /%s: %s\n", p.Path, fibonacciResponse(p.Body))
 		return ws.WriteJSON(map[string]any{
-			"type": typeResult, "correlationId": p.ElementID,
+			"type": typeAsyncResult, "correlationId": p.ElementID,
 			"payload": map[string]any{"elementId": p.ElementID, "statusCode": 200},
 		})
 	}
 	return nil
 }
 
+// handleFrame handles a binary frame of a sync call. It collects the body in requestBodies, by call ID, and
+// responds when the request is complete.
 func handleFrame(ws *websocket.Conn, frame []byte, requestBodies map[string][]byte) error {
 	const idEnd = 37
 	id := string(frame[1:idEnd])
@@ -185,7 +189,7 @@ func fibonacciResponse(body []byte) []byte {
 		_ = json.Unmarshal(body, &request) // any other body is accepted too
 	}
 	n := cmp.Or(request.N, request.Input)
-	if n == nil || *n < 0 || *n > maxFibonacci {
+	if n == nil || *n < 0 || *n > maxFibonacciInput {
 		return []byte(`{"status":"processed"}`)
 	}
 	return fmt.Appendf(nil, `{"fibonacci":%d,"input":%d,"status":"processed"}`, fibonacci(*n), *n)

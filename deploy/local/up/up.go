@@ -20,5 +20,6 @@ func NewDown(environ []string) *cobra.Command { return up.NewDown(environ) }
 // NewInit returns the command that writes a manifest for the working directory.
 func NewInit(environ []string) *cobra.Command { return up.NewInit(environ) }
 
-// NewSupervisor returns the hidden command that runs the shared stack in the background.
+// NewSupervisor returns the hidden command that runs the shared stack: the one background stack to which
+// `slimfaas up` adds the user's applications.
 func NewSupervisor(environ []string) *cobra.Command { return up.NewSupervisor(environ) }

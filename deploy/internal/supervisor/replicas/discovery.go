@@ -30,8 +30,8 @@ type StartupHistory struct {
 
 // startupRecord is the cache entry of one function.
 type startupRecord struct {
-	HealthPathState string `json:"health,omitempty"` // whether the default path /health exists; empty if unknown
-	Port            int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
+	HealthPathState string `json:"health,omitempty"` // healthPathPresent, healthPathAbsent, or empty if unknown
+	HardcodedPort   int    `json:"port,omitempty"`   // the port that the function binds instead of $PORT, or 0
 }
 
 // Values of startupRecord.HealthPathState.
@@ -40,7 +40,7 @@ const (
 	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
 )
 
-// maxCacheEntries bounds the file.
+// maxCacheEntries limits the size of a StartupHistory. Beyond it, arbitrary entries are evicted.
 const maxCacheEntries = 1000
 
 // LoadStartupHistory loads the cache from path. If the file is missing or invalid, the cache starts empty.
@@ -94,12 +94,12 @@ func (h *StartupHistory) update(fn *manifest.Function, change func(*startupRecor
 			delete(h.entries, otherKey)
 		}
 	}
-	if err := h.write(); err != nil {
+	if err := h.save(); err != nil {
 		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
 	}
 }
 
-func (h *StartupHistory) write() error {
+func (h *StartupHistory) save() error {
 	content, err := json.MarshalIndent(h.entries, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the discovery cache: %w", err)

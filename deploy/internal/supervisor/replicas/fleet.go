@@ -1,9 +1,6 @@
-// Package replicas runs the functions of a local stack as processes. It starts the desired number of
-// replicas, discovers the port of each, checks its health, restarts it after a crash, and publishes its state
-// to the scalers.
-//
-// A workload is a function together with its replicas. If the manifest configures no health check, the
-// default path /health is tried, and an open port is enough if that path does not exist.
+// A fleet is all functions of one stack, and a workload is one function together with its replicas. If the
+// manifest configures no health check, the default path /health is tried, and an open port is enough if that
+// path does not exist.
 package replicas
 
 import (
@@ -39,16 +36,17 @@ type Options struct {
 
 // Fleet runs all functions of one stack. It implements localapi.Backend.
 type Fleet struct {
-	opts              Options
+	opts Options
+	// publisher sends workload states to the scalers, and validates their scale and wake requests.
 	publisher         *ledger.Functions
 	replicaGoroutines sync.WaitGroup
 
-	mu               sync.Mutex // guards the fields below; never held while waiting
-	workloads        map[string]*workload
-	sortedNames      []string
-	removedWorkloads []*workload // removed but still running; listed only by Status
-	instanceCount    int
-	stopping         bool
+	mu                 sync.Mutex // guards the fields below; never held while waiting
+	workloads          map[string]*workload
+	sortedNames        []string
+	removedWorkloads   []*workload // removed but still running; listed only by Status
+	lastInstanceNumber int
+	stopping           bool
 }
 
 // workload is a function and its replicas.
@@ -57,10 +55,12 @@ type workload struct {
 
 	fn              manifest.Function
 	desiredReplicas int
-	revision        uint64 // as last published; kept here because Status still lists a function after its removal
-	replicas        map[int]*replica
-	hardcodedPort   int  // the port that every replica binds regardless of PORT; 0 if none is known
-	initialized     bool // startInitialReplicas has run
+	// revision is the version number of the state that was published last. It is kept here because Status
+	// still lists a function after its removal.
+	revision      uint64
+	replicas      map[int]*replica
+	hardcodedPort int  // the port that every replica binds regardless of PORT; 0 if none is known
+	initialized   bool // startInitialReplicas has run
 	// waitingForOldReplicas is set while all replicas are shutting down. No new replica starts until they are
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
@@ -70,10 +70,10 @@ type workload struct {
 // replica is one numbered replica of a workload. It runs one process at a time, and starts a new one after a
 // crash.
 type replica struct {
-	name  string
-	index int
-	stop  chan struct{} // closed to request a stop
-	done  chan struct{} // closed when its last process has exited
+	name   string
+	index  int
+	stopCh chan struct{} // closed to request a stop
+	done   chan struct{} // closed when its last process has exited
 	// drainTimeout is how long open requests may take to finish before the process is stopped. It is set
 	// before stop is closed.
 	drainTimeout time.Duration
@@ -89,13 +89,13 @@ type replica struct {
 }
 
 func newReplica(name string, index int) *replica {
-	return &replica{name: name, index: index, stop: make(chan struct{}), done: make(chan struct{})}
+	return &replica{name: name, index: index, stopCh: make(chan struct{}), done: make(chan struct{})}
 }
 
 // requestStop tells the replica to shut down. Fleet.mu is held.
 func (r *replica) requestStop() {
 	r.stopping, r.status.State, r.status.Detail = true, wire.LocalStopping, ""
-	close(r.stop)
+	close(r.stopCh)
 }
 
 // New returns a Fleet for the functions. Nothing runs until Start is called.
@@ -119,7 +119,8 @@ func (f *Fleet) register(fn manifest.Function) *workload {
 	return w
 }
 
-// Start scales every function to its ReplicasMin, and begins to monitor those that run elsewhere (debugUrl).
+// Start scales every function to its ReplicasMin. A function with a debugUrl is run by the developer, so it
+// is only monitored.
 func (f *Fleet) Start() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -279,11 +280,12 @@ func (f *Fleet) removeReplica(w *workload, r *replica) {
 func (f *Fleet) newInstanceID(pid int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.instanceCount++
-	return fmt.Sprintf("%d-%d", f.instanceCount, pid)
+	f.lastInstanceNumber++
+	return fmt.Sprintf("%d-%d", f.lastInstanceNumber, pid)
 }
 
-// PublishComponent publishes the state of a supervised process that is not a replica.
+// PublishComponent publishes the state of a component: a supervised process that is not a replica, such as an
+// edge.
 func (f *Fleet) PublishComponent(p wire.LocalComponent) { f.publisher.PublishComponent(p) }
 
 // Status returns all components and workloads.
@@ -300,6 +302,8 @@ func (f *Fleet) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return f.publisher.Components(), workloads
 }
 
+// describeWorkload returns the state of w as the scalers see it, where Wanted is the desired replica count
+// and Fixed forbids scaling. f.mu must be held.
 func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	out := wire.LocalWorkload{
 		Name: w.fn.Name, Namespace: f.opts.Namespace, Annotations: w.fn.Annotations,

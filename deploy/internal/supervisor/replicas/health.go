@@ -26,11 +26,12 @@ const (
 
 // healthState derives the readiness of one process from its probe results. Callers pass in the current time.
 type healthState struct {
+	// check is the health check in use. With an empty Path, it only connects to the port.
 	check                   function.Health
 	usesDefaultPath         bool      // the manifest has no health check, so /health is tried
 	defaultPathWorkedBefore bool      // /health responded at an earlier start of the function
 	pathFirstRejectedAt     time.Time // when the path was first rejected, as with a 404; zero if never
-	skipFastStartupProbes   bool      // SlimFaas/ProbeEarly is false: probe once per period from the start, like a kubelet
+	skipFastStartupProbes   bool      // set if the annotation SlimFaas/ProbeEarly is false
 	notReadySince           time.Time // when the process started or became unready
 	ready                   bool
 	wasEverReady            bool
@@ -57,7 +58,7 @@ func (h *healthState) nextCheck(now time.Time) function.Health {
 }
 
 // recordResult records a probe result and reports whether readiness changed.
-func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
+func (h *healthState) recordResult(now time.Time, err error) (readinessChanged bool) {
 	if err == nil {
 		h.consecutiveSuccesses, h.consecutiveFailures = h.consecutiveSuccesses+1, 0
 		if h.ready || h.consecutiveSuccesses < h.check.SuccessThreshold {
@@ -79,9 +80,9 @@ func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
 // at an earlier start. Some servers listen before their routes are registered.
 const tcpFallbackDelay = 2 * time.Second
 
-// fallBackToTCP switches to a TCP check if the default path does not exist, and reports whether it did. Many
+// tryFallBackToTCP switches to a TCP check if the default path does not exist, and reports whether it did. Many
 // applications, such as Flask's first example, have no /health.
-func (h *healthState) fallBackToTCP(now time.Time, err error) bool {
+func (h *healthState) tryFallBackToTCP(now time.Time, err error) bool {
 	if h.wasEverReady || !h.usesDefaultPath || !isPathRejected(err) {
 		return false
 	}
@@ -110,9 +111,9 @@ func isPathRejected(err error) bool {
 }
 
 // tcpCheck returns a check with the timing of conf that only connects to the port.
-func tcpCheck(conf function.Health) function.Health {
-	conf.Path = ""
-	return conf
+func tcpCheck(check function.Health) function.Health {
+	check.Path = ""
+	return check
 }
 
 // isTimedOut reports whether the process has been unready for longer than its startup timeout, and must be

@@ -103,7 +103,7 @@ func TestProbesOfMissingPathBackOff(t *testing.T) {
 	probes := 0
 	for now := startedAt; ; now = now.Add(h.probeInterval(now)) {
 		probes++
-		if h.fallBackToTCP(now, &probe.StatusError{Code: 404}) {
+		if h.tryFallBackToTCP(now, &probe.StatusError{Code: 404}) {
 			if elapsed := now.Sub(startedAt); elapsed < tcpFallbackDelay || elapsed > tcpFallbackDelay*5/4 {
 				t.Errorf("its port is enough after %v", elapsed)
 			}
@@ -122,7 +122,7 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 		name                              string
 		usesDefaultPath, pathWorkedBefore bool
 		status                            int
-		wantProbeCount                    int // at 100 ms intervals until the fallback; 0 means never
+		wantProbeCount                    int // probes, 100 ms apart, until the TCP fallback; 0 if it never happens
 	}{
 		{"default path is missing", true, false, 404, 1},
 		{"default path needs a login", true, false, 401, 1},
@@ -136,12 +136,12 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 			check: function.DefaultHealth(), usesDefaultPath: c.usesDefaultPath, defaultPathWorkedBefore: c.pathWorkedBefore,
 			notReadySince: startedAt,
 		}
-		if h.fallBackToTCP(startedAt, syscall.ECONNREFUSED) {
+		if h.tryFallBackToTCP(startedAt, syscall.ECONNREFUSED) {
 			t.Errorf("%s: fell back before any response", c.name)
 		}
 		probes := 0
 		for n := 1; n < 100 && probes == 0; n++ {
-			if h.fallBackToTCP(startedAt.Add(5*time.Second+time.Duration(n)*100*time.Millisecond),
+			if h.tryFallBackToTCP(startedAt.Add(5*time.Second+time.Duration(n)*100*time.Millisecond),
 				&probe.StatusError{Code: c.status}) {
 				probes = n
 			}
@@ -163,7 +163,7 @@ func TestListenPollIntervalGrowsWithStartupTime(t *testing.T) {
 			t.Fatalf("after %v the pause is %v", age, interval)
 		}
 	}
-	if polls > 5000 { // each takes about 0.1 ms
+	if polls > 5000 { // each poll takes about 0.1 ms
 		t.Errorf("%d polls in two minutes", polls)
 	}
 }

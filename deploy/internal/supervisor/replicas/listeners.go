@@ -16,12 +16,13 @@ type listenerTracker struct {
 	foreignSockets map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
 }
 
-// foreignSocket is a listening socket outside the process tree.
+// foreignSocket is a listening socket that was not found in the process tree. It may belong to a port
+// forwarder, which listens on behalf of the process.
 type foreignSocket struct {
 	firstSeenAt      time.Time // zero if the socket is known not to forward to the process
 	ownerSearchCount int       // how many times the process tree was searched for the socket's owner
 
-	searchedAllProcesses bool // the last search covered all processes
+	searchedAllProcesses bool // the last search covered all processes of the machine
 }
 
 const (
@@ -48,9 +49,12 @@ func newListenerTracker() (*listenerTracker, error) {
 }
 
 // scan returns the listening sockets of the process tree, and all others. The socket list may be up to maxAge
-// old. If port is not 0, the owner of a new socket is looked up only on that port. scanAll also finds
-// processes that a system service started on behalf of the tree, and takes a few milliseconds.
-func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
+// old. If port is not 0, the owner of a new socket is looked up only on that port. With searchAllProcesses,
+// it also finds processes that a system service started on behalf of the tree, which takes a few
+// milliseconds.
+func (l *listenerTracker) scan(
+	maxAge time.Duration, port int, searchAllProcesses bool,
+) (own, others []ports.Socket, err error) {
 	sockets, err := ports.ListListenersCached(maxAge)
 	if err != nil {
 		return nil, nil, err
@@ -59,7 +63,8 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 	for _, s := range sockets {
 		foreign := l.foreignSockets[s.ID]
 		if !l.ownSocketIDs[s.ID] && (port == 0 || port == s.Port) &&
-			(foreign == nil || foreign.ownerSearchCount < maxOwnerSearches || scanAll && !foreign.searchedAllProcesses) {
+			(foreign == nil || foreign.ownerSearchCount < maxOwnerSearches ||
+				searchAllProcesses && !foreign.searchedAllProcesses) {
 			unchecked = append(unchecked, s)
 		}
 	}
@@ -67,7 +72,7 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 		heldByTree := ports.SocketsHeldBy([]int{l.process.PID}, unchecked)
 		if len(heldByTree) < len(unchecked) {
 			// search the descendants only if needed: usually the root process itself listens
-			heldByTree = append(heldByTree, ports.SocketsHeldBy(l.process.TreePIDs(scanAll), unchecked)...)
+			heldByTree = append(heldByTree, ports.SocketsHeldBy(l.process.TreePIDs(searchAllProcesses), unchecked)...)
 		}
 		for _, s := range unchecked {
 			if slices.Contains(heldByTree, s) {
@@ -79,7 +84,7 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 				l.foreignSockets[s.ID] = &foreignSocket{firstSeenAt: time.Now()}
 			}
 			l.foreignSockets[s.ID].ownerSearchCount++
-			l.foreignSockets[s.ID].searchedAllProcesses = scanAll
+			l.foreignSockets[s.ID].searchedAllProcesses = searchAllProcesses
 		}
 	}
 	if len(l.foreignSockets) > 2*len(sockets)+maxClosedSockets {
@@ -108,6 +113,7 @@ func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, n
 			continue
 		}
 		if pid, _ := ports.FindOwner(s); pid != 0 {
+			// ReadMark returns a name only for a process that a SlimFaas supervisor started.
 			if _, name := process.ReadMark(pid); name != "" {
 				foreign.firstSeenAt = time.Time{} // another supervised process owns it, so it is no forwarder
 				continue

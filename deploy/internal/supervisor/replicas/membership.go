@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// removeDrainTimeout is how long the calls of a removed function may take to finish, the same as when the
+	// removalDrainTimeout is how long the calls of a removed function may take to finish, the same as when the
 	// stack stops.
-	removeDrainTimeout = 8 * time.Second
+	removalDrainTimeout = 8 * time.Second
 	// drainPollInterval is the pause between checks for open connections.
 	drainPollInterval = 25 * time.Millisecond
 )
@@ -50,7 +50,7 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	}
 	f.mu.Unlock()
 	waitUnpublished()
-	for deadline := time.Now().Add(removeDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(removalDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
 		select {
 		case <-f.opts.ForceStopCh:
 			deadline = time.Time{}

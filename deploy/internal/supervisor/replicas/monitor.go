@@ -34,7 +34,7 @@ type monitor struct {
 	replica  *replica
 	health   *healthState
 
-	host             string // the address at which the edges (the proxies) reach the process
+	host             string // the host at which the edges (the proxies) reach the process
 	port             int    // 0 until the process listens
 	portReason       string // explains to the user why the port differs from $PORT
 	addressPublished bool
@@ -42,21 +42,22 @@ type monitor struct {
 	// These are set only for a process that the fleet started.
 	listeners    *listenerTracker
 	portSelector portSelector
-	exited       <-chan struct{}
+	processDone  <-chan struct{}
 
-	startPublished bool           // the replica was published as starting, before it had an address
-	nextFullScanAt time.Time      // until then, only the expected ports are checked
-	foreignSockets []ports.Socket // sockets of other processes
+	publishedAsStarting bool           // the replica was published as starting, before it had an address
+	nextFullScanAt      time.Time      // until then, only the expected ports are checked
+	foreignSockets      []ports.Socket // sockets of other processes
 	// candidateSocket is being probed because it may be the function's HTTP port. It is zero if there is
 	// none.
-	candidateSocket   ports.Socket
-	conflict          portConflict // set when run returns portConflicted
-	suspectedConflict portConflict // a port conflict that the still running process has mentioned in its output
-	diagnosedAt       time.Time    // when noPortDiagnosis was last computed
-	noPortDiagnosis   string
-	lastProblem       string // the startup problem that was published last
-	problemLogged     bool
+	candidateSocket    ports.Socket
+	conflict           portConflict // set when run returns portConflicted
+	suspectedConflict  portConflict // a port conflict that the still running process has mentioned in its output
+	diagnosedAt        time.Time    // when noPortDiagnosis was last computed
+	noPortDiagnosis    string
+	lastProblem        string // the startup problem that was published last
+	startProblemLogged bool
 
+	// servesDirectlyByPort caches the results of servesDirectly.
 	servesDirectlyByPort map[int]bool
 }
 
@@ -81,6 +82,7 @@ func (m *monitor) run() monitorResult {
 	results := make(chan error, 1)
 	firstDelay := time.Duration(0)
 	switch {
+	// With check.None, health checks are disabled and the process counts as ready at once.
 	case m.health.check.None:
 		m.health.ready, m.health.wasEverReady = true, true
 		m.publishReadiness(nil)
@@ -95,9 +97,9 @@ func (m *monitor) run() monitorResult {
 	for {
 		var err error
 		select {
-		case <-m.replica.stop:
+		case <-m.replica.stopCh:
 			return stopRequested
-		case <-m.exited:
+		case <-m.processDone:
 			return processExited
 		case <-timer.C:
 			if probing {
@@ -111,7 +113,7 @@ func (m *monitor) run() monitorResult {
 			if port != 0 && m.health.usesDefaultPath {
 				err = m.health.protocolByPort[port].cachedError(now)
 			}
-			if port != 0 && err == nil && !m.readyWithoutProbe(now) && m.conflict.port == 0 {
+			if port != 0 && err == nil && !m.isReadyWithoutProbe(now) && m.conflict.port == 0 {
 				probedAt, probedPort = now, port
 				runProbe := m.newProbe(now, host, port)
 				probes.Go(func() {
@@ -139,8 +141,8 @@ func (m *monitor) run() monitorResult {
 	}
 }
 
-// readyWithoutProbe reports whether a listening socket is enough to consider the process ready.
-func (m *monitor) readyWithoutProbe(now time.Time) bool {
+// isReadyWithoutProbe reports whether a listening socket is enough to consider the process ready.
+func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
 	return m.health.check.None || m.listeners != nil && m.candidateSocket.Port == 0 &&
 		m.health.nextCheck(now).Path == "" &&
 		m.health.check.Port == 0 && !m.needsForwarderProbe()
@@ -183,7 +185,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	case choice.socket.Port == 0:
 		m.port = 0
 		return "", 0, errNotListening
-	case !choice.isCertain:
+	case !choice.isConfirmed:
 		m.candidateSocket = choice.socket
 		return choice.socket.DialHost(), choice.socket.Port, nil
 	}
@@ -261,7 +263,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	}
 	pathMissing := h.usesDefaultPath && h.pathFirstRejectedAt.IsZero() && probe.IsNotFound(err)
 	switch usedDefaultPath := h.usesDefaultPath; {
-	case h.fallBackToTCP(now, err):
+	case h.tryFallBackToTCP(now, err):
 		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)
 		m.rememberHealthPath(healthPathAbsent)
 		err = nil
@@ -280,15 +282,16 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 		m.publishAddress()
 		m.reportStartProblem(now, err)
 	}
-	if m.exited != nil && h.isTimedOut(now) {
+	if m.processDone != nil && h.isTimedOut(now) {
+		// A process with open connections may just be too busy to respond, so it is not replaced.
 		if m.port == 0 || !ports.HasConnections(m.port) {
 			return 0, true
 		}
 		return h.check.Period, false
 	}
 	if errors.Is(err, errNotListening) {
-		if !m.startPublished && now.Sub(h.notReadySince) > startPublishDelay {
-			m.fleet.updateReplica(m.workload, m.replica, func(*wire.LocalReplica) { m.startPublished = true })
+		if !m.publishedAsStarting && now.Sub(h.notReadySince) > startPublishDelay {
+			m.fleet.updateReplica(m.workload, m.replica, func(*wire.LocalReplica) { m.publishedAsStarting = true })
 		}
 		return h.listenPollInterval(now), false
 	}
@@ -307,7 +310,8 @@ func (m *monitor) rememberHealthPath(pathState string) {
 	m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) { h.HealthPathState = pathState })
 }
 
-// publishReadiness publishes that the replica is ready, or the error that made it unready.
+// publishReadiness publishes that the replica is ready (err is nil), or the error that made it unready. For a
+// ready replica, it also records the port in the startup history.
 func (m *monitor) publishReadiness(err error) {
 	m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
 		if m.port != 0 {
@@ -321,9 +325,9 @@ func (m *monitor) publishReadiness(err error) {
 	})
 	if err == nil && m.listeners != nil && m.portSelector.annotationPort == 0 && m.port != 0 {
 		m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) {
-			h.Port = m.port
+			h.HardcodedPort = m.port
 			if m.port == m.portSelector.envPort {
-				h.Port = 0
+				h.HardcodedPort = 0
 			}
 		})
 	}
@@ -340,8 +344,8 @@ func (m *monitor) reportStartProblem(now time.Time, err error) {
 	if evidence := m.health.protocolByPort[m.port]; problem == "" || evidence.mayBeNonHTTP() && !evidence.notHTTP {
 		return
 	}
-	if !m.problemLogged && (problem != problemNoPort || now.Sub(m.health.notReadySince) > slowStartThreshold) {
-		m.problemLogged, m.replica.loggedProblem = true, problem
+	if !m.startProblemLogged && (problem != problemNoPort || now.Sub(m.health.notReadySince) > slowStartThreshold) {
+		m.startProblemLogged, m.replica.loggedProblem = true, problem
 		m.fleet.opts.Log.Warn("function is not ready yet", "replica", m.replica.name, "reason", problem)
 	}
 	if problem != m.lastProblem {

@@ -30,7 +30,7 @@ var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 // the program neither listened nor exited with an error status. isBusy reports whether something listens on a
 // port.
 func inferConflictingPort(
-	output string, failedSilently bool, command []string, lastStartPort int, isBusy func(port int) bool,
+	output string, failedSilently bool, command []string, portAtLastStart int, isBusy func(port int) bool,
 ) int {
 	output = debuggerLinePattern.ReplaceAllString(output, "")
 	match := portInUsePattern.FindStringIndex(output)
@@ -43,8 +43,8 @@ func inferConflictingPort(
 	line := output[strings.LastIndexByte(output[:match[0]], '\n')+1:]
 	matchLine, followingLines, _ := strings.Cut(line, "\n")
 	textsToSearch := append([]string{matchLine, followingLines}, command...)
-	if lastStartPort != 0 {
-		textsToSearch = append(textsToSearch, strconv.Itoa(lastStartPort))
+	if portAtLastStart != 0 {
+		textsToSearch = append(textsToSearch, strconv.Itoa(portAtLastStart))
 	}
 	for _, text := range textsToSearch {
 		for _, word := range portNumberPattern.FindAllString(text, -1) {
@@ -80,7 +80,8 @@ func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilen
 		return portConflict{}
 	}
 	busy := func(port int) bool { _, ok := ports.PreferredSocketOnPort(port, sockets); return ok }
-	port := inferConflictingPort(string(output), failedSilently, fn.Command, f.opts.StartupHistory.get(fn).Port, busy)
+	port := inferConflictingPort(string(output), failedSilently, fn.Command,
+		f.opts.StartupHistory.get(fn).HardcodedPort, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
 		port = f.soleHardcodedPort()
 	}
@@ -98,6 +99,7 @@ func (f *Fleet) soleHardcodedPort() (port int) {
 	for _, w := range f.workloads {
 		for _, r := range w.replicas {
 			switch {
+			// PortReason is set only for a replica that ignores PORT.
 			case r.status.PortReason == "" || r.status.Port == port:
 			case port != 0:
 				return 0
@@ -116,6 +118,7 @@ func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portCon
 		return portConflict{port: socket.Port, holderDescription: "a program of another user"}
 	}
 	conflict := portConflict{port: socket.Port, holderDescription: fmt.Sprintf("%s (pid %d)", name, pid)}
+	// A supervised process carries its stack's state directory and its own name, such as fn-shop-0.
 	stateDir, process := process.ReadMark(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
@@ -138,8 +141,8 @@ const (
 	conflictTimeout      = 5 * time.Minute
 )
 
-// stoppedWhileWaitingForPort waits until the conflicting port is free, and reports whether the replica was
-// asked to stop meanwhile.
+// stoppedWhileWaitingForPort publishes the conflict and waits until the port is free, or until
+// conflictTimeout. It reports whether the replica was asked to stop meanwhile.
 func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
 	detail := conflict.String() + "; it starts when the port is free"
 	if r.loggedProblem != conflict.String() {
@@ -160,7 +163,7 @@ func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict por
 	defer ticker.Stop()
 	for startedAt := time.Now(); time.Since(startedAt) < conflictTimeout; {
 		select {
-		case <-r.stop:
+		case <-r.stopCh:
 			return true
 		case <-ticker.C:
 		}

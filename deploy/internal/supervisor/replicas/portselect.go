@@ -27,8 +27,8 @@ const socketStabilityDelay = 100 * time.Millisecond
 
 // portChoice is the result of selectSocket. The zero value means that there is no suitable socket yet.
 type portChoice struct {
-	socket    ports.Socket
-	isCertain bool // if false, an HTTP response must confirm the socket
+	socket      ports.Socket
+	isConfirmed bool // if false, an HTTP response must confirm the socket
 }
 
 // selectSocket chooses among the sockets of the process. If the annotation names a port, only that port

@@ -50,7 +50,7 @@ func TestSelectSocket(t *testing.T) {
 		c.selector.selectSocket(startedAt, c.ownSockets)
 		c.selector.candidateIndex = candidateIndex
 		if got := c.selector.selectSocket(startedAt.Add(c.elapsed), c.ownSockets); got.socket.Port != c.wantPort ||
-			got.isCertain != c.wantCertain {
+			got.isConfirmed != c.wantCertain {
 			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.wantPort, c.wantCertain)
 		}
 	}

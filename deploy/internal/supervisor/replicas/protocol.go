@@ -31,13 +31,13 @@ type protocolEvidence struct {
 	notHTTP           bool      // once set, no more HTTP probes are sent to the port
 	closingConnsSince time.Time // start of the current series of closed connections; zero if there is none
 	retryAt           time.Time // no probe is sent before this time
-	lastErr           error
+	lastProbeErr      error
 }
 
 // record takes the result of an HTTP probe. isDirect is false if a port forwarder may have closed the
 // connection.
 func (evidence *protocolEvidence) record(now time.Time, err error, isDirect bool) {
-	evidence.lastErr = err
+	evidence.lastProbeErr = err
 	var status *probe.StatusError
 	switch {
 	case evidence.spokeHTTP, err == nil, errors.As(err, &status):
@@ -60,7 +60,7 @@ func (evidence *protocolEvidence) record(now time.Time, err error, isDirect bool
 // cachedError returns the last error if the port must not be sent HTTP now, and nil otherwise.
 func (evidence protocolEvidence) cachedError(now time.Time) error {
 	if evidence.notHTTP || now.Before(evidence.retryAt) {
-		return evidence.lastErr
+		return evidence.lastProbeErr
 	}
 	return nil
 }
@@ -108,6 +108,7 @@ func (m *monitor) servesDirectly(port int) bool {
 	return isDirect
 }
 
+// isForwarder reports whether program, a name or path, is a known port forwarder.
 func isForwarder(program string) bool {
 	name := filepath.Base(program)
 	return slices.ContainsFunc(forwarderPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
@@ -166,7 +167,7 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 		return false
 	}
 	if h.defaultPathWorkedBefore && m.port != m.portSelector.expectedPort() &&
-		m.port != m.fleet.opts.StartupHistory.get(&m.workload.fn).Port {
+		m.port != m.fleet.opts.StartupHistory.get(&m.workload.fn).HardcodedPort {
 		return false // the function is known to serve HTTP, so this is an auxiliary port, such as a debugger's
 	}
 	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open",

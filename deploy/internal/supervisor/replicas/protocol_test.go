@@ -143,6 +143,7 @@ func startTestServer(
 	}
 }
 
+// sleepAndWake scales the function to zero and back, so that a new process starts.
 func (f *fleetFixture) sleepAndWake() {
 	f.t.Helper()
 	f.scale(0, 1)

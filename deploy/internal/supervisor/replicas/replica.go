@@ -71,7 +71,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			timer.Stop()
 		}
 		select {
-		case <-r.stop:
+		case <-r.stopCh:
 			timer.Stop()
 			return
 		case <-timer.C:
@@ -81,6 +81,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 
 // processOutcome describes how one process of a replica ended.
 type processOutcome struct {
+	// reason tells the user why the process exited or could not start.
 	reason           string
 	wasReady         bool
 	stopWasRequested bool
@@ -90,7 +91,7 @@ type processOutcome struct {
 // runProcess starts one process and monitors it until it has exited.
 func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	select {
-	case <-r.stop:
+	case <-r.stopCh:
 		return processOutcome{stopWasRequested: true}
 	default:
 	}
@@ -114,9 +115,9 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	instance := f.newInstanceID(p.PID)
 	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
 	m := f.newMonitor(w, r, p.StartedAt)
-	m.listeners, m.exited = listeners, p.Done()
+	m.listeners, m.processDone = listeners, p.Done()
 	m.portSelector = portSelector{
-		envPort: port, annotationPort: w.fn.Spec.Port, portAtLastStart: f.opts.StartupHistory.get(&w.fn).Port,
+		envPort: port, annotationPort: w.fn.Spec.Port, portAtLastStart: f.opts.StartupHistory.get(&w.fn).HardcodedPort,
 		healthPort:  m.health.check.Port,
 		noHTTPProbe: m.health.check.None || m.health.check.Path == "" && !m.health.usesDefaultPath,
 	}
@@ -273,6 +274,8 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	}
 }
 
+// expandPlaceholders returns a copy of the variables in which the manifest's placeholders, such as {port},
+// are replaced.
 func expandPlaceholders(in map[string]string, port, replicaIndex int) map[string]string {
 	out := make(map[string]string, len(in))
 	for k, v := range in {

@@ -37,8 +37,9 @@ func (f *Fleet) Restart(name string) error {
 	return nil
 }
 
-// waitForConnectionsToClose waits until nothing is connected to port, or until the timeout. It always sleeps
-// for one poll interval, so that edges can learn that the replica is stopping.
+// waitForConnectionsToClose waits until nothing is connected to port, or until the timeout. Unless port or
+// timeout is 0, it sleeps for at least one poll interval, so that edges can learn that the replica is
+// stopping.
 func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); port != 0 && time.Now().Before(deadline); {
 		select {

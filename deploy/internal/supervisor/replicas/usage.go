@@ -38,6 +38,8 @@ func componentUsageSource(pid int) localapi.Consumer {
 	return newUsageSource(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
 }
 
+// newUsageSource wraps readUsage, which returns the memory in bytes and the total CPU time. function is empty
+// for SlimFaas' own processes.
 func newUsageSource(id, function string, readUsage func() (int64, time.Duration, error)) localapi.Consumer {
 	return localapi.Consumer{ID: id, Function: function, Read: func(context.Context) (localapi.Reading, error) {
 		memoryBytes, cpuTime, err := readUsage()

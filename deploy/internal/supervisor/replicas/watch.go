@@ -17,7 +17,7 @@ func (f *Fleet) Watch() *localapi.Watcher { return f.publisher.Watch() }
 // Unwatch ends a watch.
 func (f *Fleet) Unwatch(w *localapi.Watcher) { f.publisher.Unwatch(w) }
 
-// Revision returns the revision of the last event.
+// Revision returns the sequence number of the latest published state change.
 func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
 
 // publish sends the whole state of a workload to the watching scalers, unless the workload was removed. f.mu
@@ -29,8 +29,9 @@ func (f *Fleet) publish(w *workload) {
 	}
 }
 
-// Output copies the log of a replica to w. All processes of one replica name share a log, so following it
-// continues across sleep and wake.
+// Output copies the last tailLines lines of a replica's log to w, and with follow also what is written later.
+// An empty replica selects the active one with the highest index. All processes of one replica name share a
+// log, so following it continues across sleep and wake.
 func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
 	f.mu.Lock()
 	workload := f.workloads[function]
