@@ -31,7 +31,7 @@ type healthState struct {
 	usesDefaultPath         bool      // the manifest has no health check, so /health is tried
 	defaultPathWorkedBefore bool      // /health responded at an earlier start of the function
 	pathFirstRejectedAt     time.Time // when the path was first rejected, as with a 404; zero if never
-	skipFastStartupProbes   bool      // set if the annotation SlimFaas/ProbeEarly is false
+	skipFastStartupProbes   bool      // probe once per period, like a kubelet (SlimFaas/ProbeEarly is false)
 	notReadySince           time.Time // when the process started or became unready
 	ready                   bool
 	wasEverReady            bool
