@@ -236,7 +236,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		},
 		BacklogFullReplicas: func(name string) []string {
 			if f, ok := a.functions.Get(name); ok {
-				return f.ReplicasWithFullAcceptBacklog()
+				return f.ReplicasWithRecentDialTimeouts()
 			}
 			return nil
 		},

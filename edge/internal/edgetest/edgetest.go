@@ -30,10 +30,10 @@ import (
 
 // Edge is a running test edge.
 type Edge struct {
-	Addr      string // host:port of the public listener
-	Functions *replica.Set
-	Record    *wire.FunctionRecord // the function table's entry for "app"
-	Loads/*→LoadTracker*/ *load.Tracker
+	Addr            string // host:port of the public listener
+	Functions       *replica.Set
+	Record          *wire.FunctionRecord // the function table's entry for "app"
+	LoadTracker     *load.Tracker
 	RequestCounters *counters.Requests
 	Server          *serve.Server
 	Loops           *eventloop.Loops // nil without the fast path, and on systems other than Linux
@@ -58,8 +58,8 @@ type Config struct {
 func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	e := &Edge{Loads: load.NewTracker(), RequestCounters: &counters.Requests{}}
-	e.Functions = replica.NewSet(e.Loads)
+	e := &Edge{LoadTracker: load.NewTracker(), RequestCounters: &counters.Requests{}}
+	e.Functions = replica.NewSet(e.LoadTracker)
 	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
 		EdgeName: "edge-0", Epoch: e.Functions.Epoch, MaxPendingPerFunction: 10, MaxPendingTotal: 10, CallerQuota: quotaRule,

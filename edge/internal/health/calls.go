@@ -36,16 +36,16 @@ type RecentCalls struct {
 	Latest                           []Call
 	FinishedInWindow, FailedInWindow uint64 // counts of calls within the last RateWindow
 
-	LastAttemptAt                                             time.Time // when the last attempt of an async call ended
-	SlowAttemptDuration/*→PeakAttemptDuration*/ time.Duration // longest recent successful attempt; decays over time
+	LastAttemptAt       time.Time     // when the last attempt of an async call ended
+	PeakAttemptDuration time.Duration // longest recent successful attempt; decays over time
 }
 
 // Add merges the calls of another edge into c.
 func (c *RecentCalls) Add(other RecentCalls) {
 	c.Latest = append(c.Latest, other.Latest...)
 	c.FinishedInWindow, c.FailedInWindow = c.FinishedInWindow+other.FinishedInWindow, c.FailedInWindow+other.FailedInWindow
-	c.LastAttemptAt, c.SlowAttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.SlowAttemptDuration,
-		other.SlowAttemptDuration)
+	c.LastAttemptAt, c.PeakAttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.PeakAttemptDuration,
+		other.PeakAttemptDuration)
 }
 
 func hasFailed(c Call) bool { return c.Failed }

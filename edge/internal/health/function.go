@@ -108,7 +108,7 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
-	threshold := max(stallThreshold, 2*f.RecentCalls.SlowAttemptDuration)
+	threshold := max(stallThreshold, 2*f.RecentCalls.PeakAttemptDuration)
 	if f.AwaitingCallback > 0 {
 		threshold = max(threshold, callbackStallThreshold)
 	}

@@ -119,7 +119,7 @@ func TestFunctionIssues(t *testing.T) {
 			OldestAsyncDueAt: longAgo, RecentCalls: RecentCalls{LastAttemptAt: secondsAgo(9)},
 		}, ""},
 		"slow attempts raise the threshold": {Function{
-			OldestAsyncDueAt: secondsAgo(100), RecentCalls: RecentCalls{SlowAttemptDuration: time.Minute},
+			OldestAsyncDueAt: secondsAgo(100), RecentCalls: RecentCalls{PeakAttemptDuration: time.Minute},
 		}, ""},
 		"callback awaited briefly": {Function{OldestAsyncDueAt: secondsAgo(100), AwaitingCallback: 1}, ""},
 		"callback awaited too long": {Function{

@@ -49,7 +49,7 @@ func usesLoopbackHost(r *http.Request) bool {
 		r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == ""
 }
 
-// publicAddressOf is the address at which users reach a function, as far as the edge knows.
+// publicAddress is the address at which users reach a function, as far as the edge knows.
 type publicAddress struct {
 	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
 	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host

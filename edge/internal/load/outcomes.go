@@ -21,7 +21,7 @@ func encodeOutcomes(calls health.RecentCalls, now time.Time) *wire.Outcomes {
 		// Ended and Failed count the calls within health.RateWindow. AttemptAgeMs is the time since the last
 		// async attempt, and AttemptTakesMs is a decaying maximum of the duration of successful attempts.
 		Ended: calls.FinishedInWindow, Failed: calls.FailedInWindow,
-		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.SlowAttemptDuration.Milliseconds()),
+		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.PeakAttemptDuration.Milliseconds()),
 	}
 	for i, call := range calls.Latest {
 		outcomes.AgesMs[i] = ageMs(call.FinishedAt, now)
@@ -40,7 +40,7 @@ func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.R
 	}
 	calls := health.RecentCalls{
 		LastAttemptAt:       timeFromAge(receivedAt, outcomes.GetAttemptAgeMs()),
-		SlowAttemptDuration: time.Duration(outcomes.GetAttemptTakesMs()) * time.Millisecond,
+		PeakAttemptDuration: time.Duration(outcomes.GetAttemptTakesMs()) * time.Millisecond,
 	}
 	calls.Latest = make([]health.Call, min(len(outcomes.GetAgesMs()), len(outcomes.GetFailures()), health.RecentCallCount))
 	for i := range calls.Latest {

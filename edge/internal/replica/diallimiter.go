@@ -130,7 +130,7 @@ func (r *Replica) timedOutRecently() bool {
 // ReplicasWithRecentDialTimeouts lists the replicas that this edge has reached before, and to which a dial
 // has timed out within timeoutReportWindow. Their accept backlog was probably full. Unlike with
 // HasFullAcceptBacklog, it does not matter whether their dials are still capped.
-func (f *Function) ReplicasWithFullAcceptBacklog /*→ReplicasWithRecentDialTimeouts*/ () (names []string) {
+func (f *Function) ReplicasWithRecentDialTimeouts() (names []string) {
 	for _, r := range f.Replicas() {
 		if r.timedOutRecently() && r.wasReached() {
 			names = append(names, r.Name)

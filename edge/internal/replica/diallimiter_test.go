@@ -43,7 +43,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 		}
 	}
 	if redialCount != 1 || !f.HasFullAcceptBacklog() || len(leaseUpTo(f, 1)) != 0 ||
-		len(f.ReplicasWithFullAcceptBacklog()) != 1 {
+		len(f.ReplicasWithRecentDialTimeouts()) != 1 {
 		t.Fatalf("%d calls may redial, full: %v", redialCount, f.HasFullAcceptBacklog())
 	}
 	if delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {

@@ -16,8 +16,8 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 		defer lease.End()
 		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()
-			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.ReplicasWithFullAcceptBacklog()) != wantBacklogFull {
-				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.ReplicasWithFullAcceptBacklog())
+			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.ReplicasWithRecentDialTimeouts()) != wantBacklogFull {
+				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.ReplicasWithRecentDialTimeouts())
 			}
 		}
 		lease.MarkDialFailed(false)

@@ -167,10 +167,10 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	})
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
-		Tokens:             a.secrets.tokens,
+		TokensByRole:       a.secrets.tokens,
 		MaxUnfinishedCalls: c.MaxUnfinished, SharePercent: c.SharePercent,
 		MaxIdempotencyKeys: c.MaxKeys,
-		MaxUploadBytes:     c.MaxUploadBytes, StatsBytes: c.StatsBytes,
+		MaxUploadBytes:     c.MaxUploadBytes, MaxStatsBytes: c.StatsBytes,
 		WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
 		Data: dataapi.Limits{

@@ -86,7 +86,7 @@ func ReadState(backup io.Reader, index uint64, scratchDir string, log *slog.Logg
 		return nil, fmt.Errorf("opening a scratch store: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	incoming, err := store.Receive()
+	incoming, err := store.ReceiveSnapshot()
 	if err != nil {
 		return nil, err
 	}

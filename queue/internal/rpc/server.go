@@ -128,8 +128,8 @@ type Config struct {
 	// Table is this node's copy of the function table.
 	Table *table.Table
 	// Names converts between the public names of functions and the names under which their calls are stored.
-	Names *naming.Resolver
-	Tokens/*→TokensByRole*/ map[string]string
+	Names        *naming.Resolver
+	TokensByRole map[string]string
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
 	WorkerFunctionRetention time.Duration
 	// MaxDepartedNames limits, per API key owner, the function names that are retained after their last
@@ -147,7 +147,7 @@ type Config struct {
 	// limit.
 	MaxUploadBytes uint64
 	// MaxStatsBytes limits the memory for statistics. 0 disables them.
-	StatsBytes/*→MaxStatsBytes*/ int64
+	MaxStatsBytes int64
 	// Data holds the limits for values and files.
 	Data dataapi.Limits
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
@@ -198,7 +198,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
-	return serve.RequireToken(s.config.Tokens, withAbortFunc(mux))
+	return serve.RequireToken(s.config.TokensByRole, withAbortFunc(mux))
 }
 
 // NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing

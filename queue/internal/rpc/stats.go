@@ -22,13 +22,13 @@ func (s *Server) statsBudgetBytes() int64 {
 	if s.config.Node.CallRejectionReason() != "" {
 		return 0
 	}
-	return min(s.config.StatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
+	return min(s.config.MaxStatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
 }
 
 // StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are.
 func (l leaderAPI) StatsUnavailableReason() string {
 	switch {
-	case l.config.StatsBytes == 0:
+	case l.config.MaxStatsBytes == 0:
 		return "The queue keeps no statistics, because QUEUE_STATS_BYTES is 0."
 	case l.statsBudgetBytes() == 0:
 		return "The queue keeps no statistics while its disk is nearly full. Give the disk more room."
@@ -59,7 +59,7 @@ func (s *Server) HandIn(
 	if report.Room == 0 {
 		report.Entries = nil
 		if hasNoStats { // write nothing, so that releases without statistics can still read the Raft log
-			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.StatsBytes > 0}), nil
+			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.MaxStatsBytes > 0}), nil
 		}
 	}
 	if s.config.Node.KindVersion(statsfsm.Kind.Name) == 0 {

@@ -25,7 +25,7 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, _ := PreferredSocketOnPort(listener.Addr().(*net.TCPAddr).Port, all)
+	socket, _ := FindListenerOnPort(listener.Addr().(*net.TCPAddr).Port, all)
 
 	for mainClass, want := range map[string]bool{
 		"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false,

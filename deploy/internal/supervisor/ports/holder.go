@@ -9,7 +9,7 @@ func DescribeListener(port int) string {
 	if err != nil {
 		return ""
 	}
-	if socket, ok := PreferredSocketOnPort(port, all); ok {
+	if socket, ok := FindListenerOnPort(port, all); ok {
 		if pid, name := FindOwner(socket); pid != 0 {
 			return fmt.Sprintf("%s (pid %d)", name, pid)
 		}

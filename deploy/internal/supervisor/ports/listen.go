@@ -61,7 +61,7 @@ func (s Socket) SharesAddress(other Socket) bool {
 
 // FindListenerOnPort returns the socket in all that listens on a port, or false if no dialable one does.
 // Among several, it prefers 127.0.0.1, then ::1, then any other address.
-func PreferredSocketOnPort /*→FindListenerOnPort*/ (port int, all []Socket) (Socket, bool) {
+func FindListenerOnPort(port int, all []Socket) (Socket, bool) {
 	rank := func(s Socket) int { return slices.Index([]string{"::1", "127.0.0.1"}, s.DialHost()) }
 	all = slices.DeleteFunc(slices.Clone(all), func(s Socket) bool { return s.Port != port || !s.IsDialable() })
 	if len(all) == 0 {

@@ -35,7 +35,7 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		socket, ok := PreferredSocketOnPort(port, sockets)
+		socket, ok := FindListenerOnPort(port, sockets)
 		if !ok || socket.DialHost() != c.host || socket.UID != os.Getuid() {
 			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.DialHost())
 		}

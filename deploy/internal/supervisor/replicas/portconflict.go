@@ -79,13 +79,13 @@ func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilen
 	if err != nil {
 		return portConflict{}
 	}
-	busy := func(port int) bool { _, ok := ports.PreferredSocketOnPort(port, sockets); return ok }
+	busy := func(port int) bool { _, ok := ports.FindListenerOnPort(port, sockets); return ok }
 	port := inferConflictingPort(string(output), failedSilently, fn.Command,
 		f.opts.StartupHistory.get(fn).HardcodedPort, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
 		port = f.soleHardcodedPort()
 	}
-	if socket, ok := ports.PreferredSocketOnPort(port, sockets); ok {
+	if socket, ok := ports.FindListenerOnPort(port, sockets); ok {
 		return f.conflictWith(fn, socket)
 	}
 	return portConflict{}
@@ -168,7 +168,7 @@ func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict por
 		case <-ticker.C:
 		}
 		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil {
-			if _, busy := ports.PreferredSocketOnPort(conflict.port, sockets); !busy {
+			if _, busy := ports.FindListenerOnPort(conflict.port, sockets); !busy {
 				return false
 			}
 		}
@@ -186,7 +186,7 @@ func (f *Fleet) conflictWithOtherReplica(w *workload) portConflict {
 		return portConflict{}
 	}
 	if sockets, err := ports.ListListenersCached(0); err == nil {
-		if socket, ok := ports.PreferredSocketOnPort(port, sockets); ok {
+		if socket, ok := ports.FindListenerOnPort(port, sockets); ok {
 			if conflict := f.conflictWith(&w.fn, socket); conflict.heldBySameFunction {
 				return conflict
 			}

@@ -36,11 +36,11 @@ type portChoice struct {
 // the first that responds to HTTP wins, or the oldest if none does.
 func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
 	if s.annotationPort != 0 {
-		socket, ok := ports.PreferredSocketOnPort(s.annotationPort, ownSockets)
+		socket, ok := ports.FindListenerOnPort(s.annotationPort, ownSockets)
 		return portChoice{socket, ok}
 	}
 	for _, port := range []int{s.envPort, s.portAtLastStart} {
-		if socket, ok := ports.PreferredSocketOnPort(port, ownSockets); ok {
+		if socket, ok := ports.FindListenerOnPort(port, ownSockets); ok {
 			return portChoice{socket, true}
 		}
 	}
@@ -63,7 +63,7 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if probingTimedOut {
 		s.candidateIndex = 0
 	}
-	socket, _ := ports.PreferredSocketOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
+	socket, _ := ports.FindListenerOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
 	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
 }
 

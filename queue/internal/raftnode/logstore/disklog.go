@@ -67,12 +67,14 @@ func (d *DiskLog) TrailingEntries(tailBytes int64) (count uint64, ok bool) {
 		return 0, false
 	}
 	_, last := d.segments.Bounds()
-	return last + 1 - d.segments.TailStartIndex(tailBytes), true
+	return last + 1 - d.segments.FirstIndexOfTail(tailBytes), true
 }
 
 // TailStartIndex returns the index of the first entry in the last tailBytes of the log. It requires
 // LogSegments.
-func (d *DiskLog) TailStartIndex(tailBytes int64) uint64 { return d.segments.TailStartIndex(tailBytes) }
+func (d *DiskLog) TailStartIndex(tailBytes int64) uint64 {
+	return d.segments.FirstIndexOfTail(tailBytes)
+}
 
 // FsyncsPerAppend returns the number of fsyncs that one append takes.
 func (d *DiskLog) FsyncsPerAppend() uint64 { return d.fsyncsPerAppend }

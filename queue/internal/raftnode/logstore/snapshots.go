@@ -188,7 +188,7 @@ func (sink *snapshotSink) ID() string { return sink.meta.ID }
 
 func (sink *snapshotSink) Write(p []byte) (int, error) {
 	if sink.incoming == nil {
-		incoming, err := sink.parent.StateStore.Receive()
+		incoming, err := sink.parent.StateStore.ReceiveSnapshot()
 		if err != nil {
 			return 0, err
 		}

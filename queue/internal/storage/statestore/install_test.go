@@ -33,7 +33,7 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	}
 	s, receiverMachine := reopen(0), fsm.New()
 	commitCall(t, receiverMachine, s, 2, "own")
-	incoming, err := s.Receive()
+	incoming, err := s.ReceiveSnapshot()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	}
 	defer snapshot.Release()
 	other := newPayloadModel(t, 1, false)
-	incoming, err := other.store.Receive()
+	incoming, err := other.store.ReceiveSnapshot()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -140,7 +140,7 @@ type IncomingSnapshot struct {
 }
 
 // ReceiveSnapshot starts receiving a snapshot. It discards any earlier one that was not installed.
-func (s *Store) Receive /*→ReceiveSnapshot*/ () (*IncomingSnapshot, error) {
+func (s *Store) ReceiveSnapshot() (*IncomingSnapshot, error) {
 	f, err := os.OpenFile(s.path(incomingFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, fileMode)
 	if err != nil {
 		return nil, fmt.Errorf("making the received state's file: %w", err)

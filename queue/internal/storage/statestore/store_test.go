@@ -61,7 +61,7 @@ func encodeSnapshot(t *testing.T, s *Store) []byte {
 
 // receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at index.
 func receiveSnapshot(s *Store, r io.Reader, index uint64) error {
-	incoming, err := s.Receive()
+	incoming, err := s.ReceiveSnapshot()
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func TestReadPart(t *testing.T) {
 func TestTailFitsRequestedSize(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
-	if first := log.TailStartIndex(1 << 20); first != 0 {
+	if first := log.FirstIndexOfTail(1 << 20); first != 0 {
 		t.Errorf("of an empty log: %d", first)
 	}
 	const records, recordSize = 20, recordHeaderSize + 1000
@@ -49,12 +49,12 @@ func TestTailFitsRequestedSize(t *testing.T) {
 		size int64
 		want uint64
 	}{{0, records + 1}, {recordSize - 1, records + 1}, {recordSize, records}, {1 << 20, 1}} {
-		if first := log.TailStartIndex(c.size); first != c.want {
+		if first := log.FirstIndexOfTail(c.size); first != c.want {
 			t.Errorf("of %d bytes: from %d, want %d", c.size, first, c.want)
 		}
 	}
 	for last, size := uint64(records+1), int64(0); size < 30_000; size += 500 {
-		first := log.TailStartIndex(size)
+		first := log.FirstIndexOfTail(size)
 		if first > last || int64(records+1-first)*recordSize > size {
 			t.Errorf("of %d bytes: from %d, after %d", size, first, last)
 		}
@@ -63,7 +63,7 @@ func TestTailFitsRequestedSize(t *testing.T) {
 	if err := log.TruncateFront(10); err != nil {
 		t.Fatal(err)
 	}
-	if first := log.TailStartIndex(1 << 20); first != 11 {
+	if first := log.FirstIndexOfTail(1 << 20); first != 11 {
 		t.Errorf("of a log that was cut: from %d", first)
 	}
 }

@@ -222,7 +222,7 @@ func (l *Log) locateForRead(index uint64) (s *segment, start, end int64, err err
 
 // FirstIndexOfTail returns the first index of the longest suffix of the log that fits into tailBytes. That is
 // the last index plus one if even the last record is too large, and 0 if the log is empty.
-func (l *Log) TailStartIndex /*→FirstIndexOfTail*/ (tailBytes int64) (first uint64) {
+func (l *Log) FirstIndexOfTail(tailBytes int64) (first uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, s := range slices.Backward(l.segments) {
