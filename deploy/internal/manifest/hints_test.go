@@ -67,7 +67,7 @@ processes:
 	if err != nil || len(m.Broken) > 0 {
 		t.Fatalf("%v, %+v", err, m)
 	}
-	if hosts := m.Functions[0].WithLocalhostName().Spec.Hosts; len(hosts) != 1 || hosts[0] != "db.localhost" {
+	if hosts := m.Functions[0].WithHost().Spec.Hosts; len(hosts) != 1 || hosts[0] != "db.localhost" {
 		t.Errorf("hosts of db: %q", hosts)
 	}
 }

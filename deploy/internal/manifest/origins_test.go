@@ -19,7 +19,7 @@ func TestProjectEnvironmentBecomesOriginAnnotations(t *testing.T) {
 	}
 	p.Rename(map[string]string{"plain": "plain-2"}, nil, nil)
 	for i, origins := range []string{"*", "http://own.example"} {
-		spec := p.Functions[i].WithLocalhostName().Spec
+		spec := p.Functions[i].WithHost().Spec
 		if spec.CorsAllowOrigin != origins || !slices.Equal(spec.OwnHosts, []string{"faas.example", "laptop"}) {
 			t.Errorf("%s: got origins %q and hosts %q", p.Functions[i].Name, spec.CorsAllowOrigin, spec.OwnHosts)
 		}
@@ -34,7 +34,7 @@ func TestLocalHostJoinsEveryFormOfHostList(t *testing.T) {
 	t.Parallel()
 	for _, list := range []string{"a.example,b.example", `["a.example", "b.example"]`, `"a.example; b.example"`} {
 		f := Function{Name: "shop", Annotations: map[string]string{"SlimFaas/Host": list}}
-		if got := f.WithLocalhostName().Spec.Hosts; !slices.Equal(got, []string{"a.example", "b.example", "shop.localhost"}) {
+		if got := f.WithHost().Spec.Hosts; !slices.Equal(got, []string{"a.example", "b.example", "shop.localhost"}) {
 			t.Errorf("%s: got %q", list, got)
 		}
 	}

@@ -96,9 +96,9 @@ func newNameOf(names map[string]string, name string) string {
 	return name
 }
 
-// WithLocalhostName returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
+// WithHost returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
 // their own, and browsers resolve such names to loopback without configuration.
-func (f Function) WithLocalhostName() Function {
+func (f Function) WithHost() Function {
 	host := LocalhostName(f.Name)
 	if host == "" || slices.Contains(f.Spec.Hosts, host) {
 		return f

@@ -65,7 +65,7 @@ functions:
 		t.Fatal(err)
 	}
 	for i, want := range [][]string{{"shop.localhost"}, {"api.example.com", "the-api.localhost"}, {"site.localhost"}} {
-		if got := m.Functions[i].WithLocalhostName().Spec.Hosts; !slices.Equal(got, want) {
+		if got := m.Functions[i].WithHost().Spec.Hosts; !slices.Equal(got, want) {
 			t.Errorf("%s has %q, want %q", m.Functions[i].Name, got, want)
 		}
 	}

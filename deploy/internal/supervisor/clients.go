@@ -227,7 +227,7 @@ func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []s
 // startProject starts a project's functions, jobs and processes, either all of them or none.
 func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range projectParts.Functions {
-		projectParts.Functions[i] = f.WithLocalhostName()
+		projectParts.Functions[i] = f.WithHost()
 	}
 	processPorts := make([]int, len(projectParts.Processes))
 	for i, p := range projectParts.Processes {

@@ -279,7 +279,7 @@ func newStack(
 	if o.DockerDriverDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
-			functions[i] = f.WithLocalhostName()
+			functions[i] = f.WithHost()
 		}
 	}
 	st.fleet = replicas.New(replicas.Options{
