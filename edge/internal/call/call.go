@@ -315,27 +315,39 @@ func newProxyCall(
 func (h *Handler) forwardWithFailover(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, loadKind load.Kind, call proxy.Call,
 ) {
-	startedAt, failoverTimeout := call.Start, call.FailoverTimeout
+	failoverDeadline := call.Start.Add(call.FailoverTimeout)
 	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
 		return info.Function.TryLeaseReplica(loadKind, wasTried)
 	}
-	waitForReplica := func() (*replica.Lease, bool) {
-		if loadKind != load.Sync {
-			return h.awaitFreeReplica(r.Context(), info.Function)
-		}
-		hasUsableReplica := len(info.Function.PendingDependencies()) == 0 &&
-			slices.ContainsFunc(info.Function.Replicas(), (*replica.Replica).Usable)
-		if hasUsableReplica && (time.Since(startedAt) >= failoverTimeout ||
-			!info.Function.HasFullAcceptBacklog() && !h.backOffIfRestarting(r.Context(), info)) {
-			return nil, false // all replicas were tried
-		}
-		// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
-		// In both cases a replica may become available, so wait for one as a new call would.
-		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), failoverTimeout-time.Since(startedAt))
-		return lease, err == nil
+	call.TryNextLease = leaseNextReplica
+	call.WaitForLease = func(backlogFull bool) (*replica.Lease, bool) {
+		return h.waitForLease(r.Context(), info, loadKind, failoverDeadline, backlogFull)
 	}
-	call.TryNextLease, call.WaitForLease = leaseNextReplica, waitForReplica
 	h.Forwarder.Serve(w, r, call)
+}
+
+// waitForLease waits for another chance after a call has failed to connect, and returns false if there is none.
+// backlogFull reports that the call's own dial timed out. That counts even if other calls have connected since
+// and have lifted the replica's dial cap, because the replica was only busy.
+func (h *Handler) waitForLease(
+	ctx context.Context, info *httpapi.RequestInfo, loadKind load.Kind, deadline time.Time, backlogFull bool,
+) (*replica.Lease, bool) {
+	f := info.Function
+	isBusy := backlogFull || f.HasFullAcceptBacklog()
+	if loadKind != load.Sync {
+		if !isBusy || !time.Now().Before(deadline) {
+			return nil, false
+		}
+		return h.awaitFreeReplica(ctx, f)
+	}
+	hasUsableReplica := len(f.PendingDependencies()) == 0 && slices.ContainsFunc(f.Replicas(), (*replica.Replica).Usable)
+	if hasUsableReplica && (!time.Now().Before(deadline) || !isBusy && !h.backOffIfRestarting(ctx, info)) {
+		return nil, false // all replicas were tried
+	}
+	// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
+	// In both cases a replica may become available, so wait for one as a new call would.
+	lease, _, err := h.Waker.Acquire(ctx, f, info.QuotaKey(), time.Until(deadline))
+	return lease, err == nil
 }
 
 const (
@@ -348,10 +360,11 @@ const (
 // accept backlog is full any more, or after nonWakingWaitTimeout. It does not use the Waker, because requests
 // that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for startedAt := time.Now(); f.HasFullAcceptBacklog() && time.Since(startedAt) < nonWakingWaitTimeout &&
-		notify.Sleep(ctx, nonWakingPollInterval); {
-		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok {
-			return lease, true
+	deadline := time.Now().Add(nonWakingWaitTimeout)
+	for time.Now().Before(deadline) && notify.Sleep(ctx, nonWakingPollInterval) {
+		stillFull := f.HasFullAcceptBacklog()
+		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok || !stillFull {
+			return lease, ok
 		}
 	}
 	return nil, false

@@ -128,7 +128,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 		return nil
 	}
 	x.lease.End() // WaitForLease may need the concurrency slot that this lease holds
-	nextLease, ok = x.WaitForLease()
+	nextLease, ok = x.WaitForLease(backlogFull)
 	if !ok {
 		return fmt.Errorf("%w: %w", reason, cause)
 	}

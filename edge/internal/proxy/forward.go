@@ -64,8 +64,8 @@ type Call struct {
 	// TryNextLease leases an untried replica, if one is available without waiting.
 	TryNextLease func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool)
 	// WaitForLease blocks until it can lease a replica, or returns false if waiting is pointless. The call
-	// holds no lease in the meantime.
-	WaitForLease func() (*replica.Lease, bool)
+	// holds no lease in the meantime. backlogFull reports that the last dial timed out instead of being refused.
+	WaitForLease func(backlogFull bool) (*replica.Lease, bool)
 	// FailoverTimeout limits the total time, counted from Start, for redialing a busy replica and waiting for
 	// another.
 	FailoverTimeout time.Duration

@@ -94,7 +94,7 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
 				return p.fn.TryLeaseReplica(load.Sync, wasTried)
 			},
-			WaitForLease: func() (*replica.Lease, bool) { return nil, false }, FailoverTimeout: p.callTimeout,
+			WaitForLease: func(bool) (*replica.Lease, bool) { return nil, false }, FailoverTimeout: p.callTimeout,
 		})
 	})
 	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler),

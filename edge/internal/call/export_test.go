@@ -1,0 +1,4 @@
+package call
+
+// WaitForLease exposes waitForLease to the external tests, which need package edgetest.
+var WaitForLease = (*Handler).waitForLease

@@ -1,0 +1,38 @@
+package call_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/call"
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+// The replica has no dial cap here, as when other calls have connected since this call's dial timed out.
+func TestTimedOutDialIsRetriedAfterReplicaRecovered(t *testing.T) {
+	t.Parallel()
+	e := edgetest.Start(t, edgetest.Config{}, testkit.FreeAddresses(t, 1)...)
+	app, _ := e.Functions.Get("app")
+	info := &httpapi.RequestInfo{Function: app}
+	for name, c := range map[string]struct {
+		timeLeft               time.Duration
+		backlogFull, wantLease bool
+	}{
+		"the dial timed out":      {time.Minute, true, true},
+		"the dial was refused":    {time.Minute, false, false},
+		"the deadline has passed": {-time.Second, true, false},
+	} {
+		for _, kind := range []load.Kind{load.Sync, load.NonWaking} {
+			lease, ok := call.WaitForLease(e.Calls, t.Context(), info, kind, time.Now().Add(c.timeLeft), c.backlogFull)
+			if ok != c.wantLease {
+				t.Errorf("%s, load kind %v: got a lease = %v, want %v", name, kind, ok, c.wantLease)
+			}
+			if ok {
+				lease.End()
+			}
+		}
+	}
+}
