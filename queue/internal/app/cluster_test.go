@@ -38,8 +38,11 @@ func (c *cluster) stopNode(node *testNode) {
 // lists the attempts that it is still running.
 func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	t.Parallel()
+	// The cluster has three queue nodes, and function "f" has one ready replica, "f-0".
 	c := newCluster(t, 3)
 	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 4 }, "f-0")
+	// The arguments are the edge's name, its incarnation (which identifies one run of the process), and how
+	// many attempts it can run at once.
 	oldLeader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
 	client := c.clientAs("edge", oldLeader)
 	ids := [][]byte{c.submitCall(client, "f"), c.submitCall(client, "f"), c.submitCall(client, "f")}
@@ -55,6 +58,7 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 			break
 		}
 	}
+	// wire.Held names an attempt that the edge is still running, by call ID and fencing token.
 	newLeader, reconnectedEdge := c.attachEdgeToLeader("edge-0", "a", 10, &wire.Held{
 		Id: runningGrant.GetId(), Fence: runningGrant.GetFence(),
 	})
@@ -64,7 +68,7 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	}
 	reconnectedEdge.respond(runningGrant, 200) // the edge resends its result to the new leader
 	reconnectedEdge.expectAck(runningGrant, wire.Code_CODE_OK)
-	c.waitForFinalState(client, runningGrant.GetId(), stateSucceeded, 1)
+	c.waitForFinalState(client, runningGrant.GetId(), stateSucceeded, 1) // after one attempt
 	// a second heartbeat that omits the lost attempt makes the queue grant the call again
 	reconnectedEdge.sendRunningAttempts()
 	retryGrant := reconnectedEdge.nextGrant()
@@ -75,6 +79,7 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	reconnectedEdge.expectAck(lostGrant, wire.Code_CODE_STALE)
 	reconnectedEdge.respond(retryGrant, 200)
 	c.waitForFinalState(client, lostGrant.GetId(), stateSucceeded, 1)
+	// The call that was answered with 202 finishes when the function reports success in a callback.
 	if r := c.submit(client, callbackOp(callbackGrant.GetId(), "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("callback at the new leader: %v", r)
 	}
@@ -107,7 +112,7 @@ func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 	}
 	expiredByName := map[string]bool{}
 	for _, s := range facts.Msg.GetSessions() {
-		expiredByName[s.GetName()] = s.GetVanished()
+		expiredByName[s.GetName()] = s.GetVanished() // the session timed out instead of being closed
 	}
 	if !expiredByName["edge-0"] || expiredByName["edge-1"] {
 		t.Errorf("sessions %v", facts.Msg.GetSessions())
@@ -208,6 +213,7 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 			Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: incarnation}},
 		}
 	}
+	// The index in the result is the new session's ID.
 	session := c.submit(scaler, openSession("scaler-0", wire.SessionKind_SESSION_KIND_SCALER))[0].GetIndex()
 	if r := c.submit(scaler, acquire(session))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("the scaler's lock: %v", r)
@@ -294,9 +300,12 @@ func TestScalerLockFailover(t *testing.T) {
 	if heartbeat(sessionA).GetCode() != wire.Code_CODE_OK || heartbeat(sessionB+1000).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("heartbeats")
 	}
+	// LockTaken means that another session holds the lock, and NoDemand that no function has unfinished
+	// calls.
 	if first := heartbeat(sessionB); first.GetLockTaken() || !first.GetNoDemand() {
 		t.Errorf("without a holder and without calls, a heartbeat says %v", first)
 	}
+	// The index in the result is the lock's fencing token, which increases with each new holder.
 	lockResult := acquire(sessionA)
 	if lockResult.GetCode() != wire.Code_CODE_OK || lockResult.GetIndex() == 0 {
 		t.Fatalf("lock: %v", lockResult)
@@ -401,6 +410,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := resp.Msg
+	// History holds the time of each function's last recorded activity.
 	if len(m.GetOverrides()) != 1 || m.GetOverrides()[0].GetReplicas() != 3 || len(m.GetHistory()) != 1 {
 		t.Fatalf("facts %v", m)
 	}
@@ -413,6 +423,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	}
 }
 
+// The table is the function table, which lists the functions and their ready replicas.
 func TestDispatchWaitsForTableAndReadyReplica(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -576,6 +587,7 @@ func (c *cluster) runEdge(ctx context.Context, name string, delivered *sync.Map)
 				sendMu.Unlock()
 			case msg.GetListHeld() != nil:
 				sendMu.Lock()
+				// The leader asks which attempts the edge is running. The response is an empty list.
 				_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Listed: true}}})
 				sendMu.Unlock()
 			}

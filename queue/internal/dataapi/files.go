@@ -35,7 +35,7 @@ func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 	s.viewState(func(state *datafsm.State) {
 		c.MaxBytes = s.capacityBytes(state.UsedBytes())
 		if state.UsedBytes()+wire.PartSize > c.MaxBytes {
-			s.pacer.recordStoreFull(now)
+			s.pacer.recordStoreFull(now) // the pacer sizes the batches in which expired items are removed
 		}
 	})
 	return toRaftCommand(c)
@@ -49,6 +49,7 @@ func DropUploadCommand(id []byte) (raftcmd.Command, error) {
 // pinFile keeps the parts of a file from being freed until the edge that gets the response has had time to
 // read them.
 func (s *Service) pinFile(key datafsm.ItemKey, item *datafsm.Item) error {
+	// item.Seq is the sequence number under which the file's parts are stored.
 	s.readers.expectReader(item.Seq, time.Now())
 	if s.getItem(key).ETag != item.ETag { // replaced or deleted before it was pinned, so its parts may have been freed
 		return ErrFileGone
@@ -64,7 +65,7 @@ func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send fu
 	s.readers.beginRead(r.GetSeq())
 	defer func() {
 		s.readers.endRead(r.GetSeq(), err == nil, time.Now())
-		s.sweepNow.Send()
+		s.sweepNow.Send() // wakes RunSweeper, which frees the parts of deleted files that nobody reads
 	}()
 	for offset := r.GetOffset(); offset < r.GetSize(); {
 		part, err := s.node.BodyPart(r.GetSeq(), uint32(offset/wire.PartSize))

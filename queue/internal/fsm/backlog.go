@@ -52,6 +52,7 @@ func (b *backlog) callAt(position uint32) *compactCall {
 }
 
 func (b *backlog) find(id raftcmd.ID) (position uint32, ok bool) {
+	// The table does not store whole IDs, so the callback confirms each candidate position.
 	return b.positionByID.find(id, func(candidate uint32) bool { return b.callAt(candidate).id == id })
 }
 
@@ -142,6 +143,8 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 		return nil, false
 	}
 	c := m.expandCall(m.backlog.remove(position))
+	// Outside the backlog, a call remembers the hash of its stored record, to subtract it from the state hash
+	// (Machine.Hash) when the record changes.
 	c.storedHash = recordHash(BucketCall, numberKey(c.seq), encodeCall(c))
 	m.callsOutsideBacklog[id] = c
 	m.unfinishedOutsideBacklog.pushBack(c)

@@ -12,7 +12,7 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// Code classifies a result.
+// Code says whether a command succeeded, or why it failed.
 type Code uint8
 
 // Values of Code.
@@ -25,7 +25,8 @@ const (
 	Full          // a limit given in the command has been reached
 )
 
-// Result is the outcome of a command.
+// Result is the outcome of a command. The commands, such as Accept, which enqueues a call, are defined in
+// package raftcmd.
 type Result struct {
 	Code     Code
 	Detail   string
@@ -109,7 +110,8 @@ type Call struct {
 	LastStatus uint32
 	LastError  string
 	Session    uint64 // ID of the delivering edge's session; set while Running
-	// Fence is the fencing token of the attempt. It is set while Running or AwaitingCallback.
+	// Fence is the fencing token of the attempt: a number that the attempt's result must carry, so that
+	// results of superseded attempts are rejected. It is set while Running or AwaitingCallback.
 	Fence                 uint64
 	Replica               string // the replica that the attempt goes to; set while Running or AwaitingCallback
 	PayloadSize           uint32 // payload size in bytes, excluding Body
@@ -151,8 +153,9 @@ type Change struct {
 	KindChange *KindChange // TopicKind
 }
 
-// Session is the session of an edge or a scaler. It is live until it is closed or expires. A closed session
-// is dropped immediately, whereas an expired one is kept for a while with Expired set.
+// Session represents a running edge (a proxy that delivers calls) or scaler (a process that sets replica
+// counts). It is live until it is closed or expires. A closed session is dropped immediately, whereas an
+// expired one is kept for a while with Expired set.
 type Session struct {
 	// ID is the log index of the opening entry, or the last issued ID plus one if that is higher, because one
 	// entry may open several sessions.

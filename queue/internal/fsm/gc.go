@@ -14,6 +14,7 @@ func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 	if cmd.Limit == 0 {
 		remainingWork = math.MaxInt64
 	}
+	// A response is retained for a limited time after its call has finished, if the caller asked for that.
 	for ; remainingWork > 0 && a.hasExpiredResponse(); remainingWork-- {
 		a.expireResponse()
 	}
@@ -60,7 +61,8 @@ func (m *Machine) functionWithDeadLetterToDrop(cmd raftcmd.CollectGarbage) *func
 	// Only leaders of older releases set MaxDeadLetters, a limit that drops the oldest dead letters
 	// regardless of their function.
 	exceedsTotalLimit := cmd.MaxDeadLetters > 0 && uint64(m.deadLetterCount) > cmd.MaxDeadLetters
-	// Finish orders are unique, so the map's iteration order does not affect the result.
+	// finishOrder numbers the calls in the order in which they finished. It is unique, so the map's iteration
+	// order does not affect the result.
 	for _, f := range m.functions {
 		if first := f.deadLetters.first; first != nil && (exceedsTotalLimit || first.finishedAtMs < cmd.DeadBeforeUnixMs) &&
 			(oldestOwner == nil || first.finishOrder < oldestOwner.deadLetters.first.finishOrder) {

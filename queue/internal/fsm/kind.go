@@ -47,7 +47,8 @@ type KindState interface {
 	CleanupCommand(nowUnixMs int64) []byte
 }
 
-// KindChange is a notification from a kind to the machine's watchers.
+// KindChange is a notification from a kind to the machine's watchers, which are the functions registered with
+// raftnode.Node.OnChange.
 type KindChange struct {
 	Kind  uint8 // the kind's number
 	Event any   // the argument of Entry.Notify
@@ -184,6 +185,7 @@ func unknownKindError(number uint8) error {
 	return fmt.Errorf("kind %d is not known to this program: run the one that wrote it, or a newer one", number)
 }
 
+// applyKindCommand passes c to the kind that it belongs to. handled is false if c is not a KindCommand.
 func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	kindCommand, ok := c.(raftcmd.KindCommand)
 	if !ok {
@@ -196,6 +198,8 @@ func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	return k.state.Apply(&Entry{applier: a, kindNumber: kindCommand.Kind}, kindCommand.Body), true
 }
 
+// loadKindRecord passes the stored record in o to the kind that wrote it. handled is false if the record is
+// not in BucketKindRecords.
 func loadKindRecord(m *Machine, o Op) (handled bool, err error) {
 	if o.Bucket != BucketKindRecords {
 		return false, nil

@@ -40,6 +40,7 @@ func computeSavings(
 		Own:        resourcesOf(systemUsage),
 		Namespaces: []stats.Saving{}, Functions: []stats.Saving{},
 	}
+	// Both texts are for users: Text summarizes the total, and Basis says how the numbers were obtained.
 	s.Text, s.Basis = summaryText(s), methodologyText(s, summaries)
 	if !withBreakdown {
 		return s
@@ -101,7 +102,7 @@ func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.S
 	}
 	_, observedMs := observedSpan(summaries)
 	s.Seconds = float64(observedMs) / 1000
-	s.Asleep = roundedMean(asleepMs, existedMs)
+	s.Asleep = roundedMean(asleepMs, existedMs) // a fraction of the time, from 0 to 1
 	s.Replicas = roundedMean(replicaMs, float64(periodMs))
 	s.Memory, s.Cores = int64(roundedMean(savedByteMs, float64(periodMs))), roundedMean(savedCoreMs, float64(periodMs))
 	return s
@@ -181,6 +182,7 @@ func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string 
 	if pausedCount > 0 {
 		sentences = append(sentences, "A paused container keeps its memory.")
 	}
+	// s.Own is the resource usage of SlimFaas itself.
 	if systemUsageText := formatResources(s.Own.Memory, s.Own.Cores); systemUsageText != "" {
 		verb := map[string]string{stats.SourceMeasured: "uses", stats.SourceRequests: "requests"}[s.Own.Source]
 		sentences = append(sentences, "SlimFaas itself "+verb+" "+systemUsageText+".")

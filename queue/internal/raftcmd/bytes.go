@@ -53,6 +53,7 @@ func (r *reader) readID() (id ID) {
 	return id
 }
 
+// readCaller reads the fixed-size identifier of a call's sender.
 func (r *reader) readCaller() (c Caller) {
 	if len(r.buf) < len(c) {
 		r.markFailed()

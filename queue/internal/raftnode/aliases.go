@@ -2,7 +2,8 @@ package raftnode
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 
-// LogKind selects where Raft log entries are stored: in segment files or in raft.db.
+// LogKind selects where Raft log entries are stored: in a series of segment files, or in the bbolt database
+// raft.db.
 type LogKind = logstore.LogKind
 
 // Values of LogKind. See package logstore.

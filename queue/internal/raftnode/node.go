@@ -64,13 +64,13 @@ type Node struct {
 	incarnation    string                      // identifies this run of the node; random for each Open
 	// identity is the content of the identity file, which names the data directory's node and cluster.
 	identity     atomic.Pointer[disk.Identity]
-	identityMu   sync.Mutex // held while the identity is changed
-	addresses    *addressResolver
-	applier      *applier
-	batcher      *batcher
-	leadership   *leadership
-	leaderChecks sharedLeaderChecks
-	membershipMu sync.Mutex // serializes membership changes, including their I/O
+	identityMu   sync.Mutex         // held while the identity is changed
+	addresses    *addressResolver   // finds the members' Raft addresses
+	applier      *applier           // applies committed entries to the state machine
+	batcher      *batcher           // combines concurrent proposals into log entries
+	leadership   *leadership        // runs the OnLeading functions
+	leaderChecks sharedLeaderChecks // lets concurrent reads share one check of leadership
+	membershipMu sync.Mutex         // serializes membership changes, including their I/O
 
 	fatalErr chan error // buffered; receives the first fatal error
 	failOnce sync.Once
@@ -120,11 +120,15 @@ func Open(config Config) (_ *Node, err error) {
 	if n.disk, err = disk.NewDisk(config.Dir, config.DiskLimits, config.statDisk, config.Log); err != nil {
 		return nil, fmt.Errorf("checking the disk: %w", err)
 	}
+	// The state store refers to payloads in the log instead of copying them. By default, the log that is kept
+	// for that purpose is limited to a fraction of the disk.
 	if n.config.MaxPayloadLogBytes == 0 {
 		n.config.MaxPayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().TotalBytes/payloadLogDiskDivisor)
 	}
 	n.writeWatch = disk.NewWriteWatch(logstore.WriteSlotCount)
 	if n.diskLog, err = logstore.OpenDiskLog(config.Dir, config.LogKind); err != nil {
+		// RejoinAdvice tells the operator how to replace the directory. Its argument, the installation ID, is
+		// not known yet.
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.diskLog.Close)
@@ -177,6 +181,8 @@ func Open(config Config) (_ *Node, err error) {
 	if err := n.checkDataDir(libraryConfig); err != nil {
 		return nil, err
 	}
+	// The transport's Pacer aligns the heartbeats of an idle leader to save CPU, so it is told of each
+	// append.
 	n.countedLog = &logstore.CountedLog{
 		LogStore: n.checksummedLog, FsyncsPerAppend: n.diskLog.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
@@ -267,11 +273,11 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	n.leadership.close()
 	n.cancelLifetime()
-	n.store.StopRetrying()
+	n.store.StopRetrying() // a write that waits for disk space now fails
 	err := n.raft.Shutdown().Error()
 	n.batcher.abandonInFlight()
 	n.background.Wait()
-	n.peers.saveRecords()
+	n.peers.saveRecords() // saves what this node remembers of the other members
 	err = errors.Join(err, n.network.Close(), n.store.Close(), n.diskLog.Close())
 	n.markDirIfDiskError(err)
 	return err

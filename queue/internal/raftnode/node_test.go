@@ -22,6 +22,7 @@ import (
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
+		// Snapshot often and keep little of the log afterwards, so that it is compacted during the test.
 		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 200, 64<<10, 64<<10
 	})
 	c.waitForLeader()
@@ -79,7 +80,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 	for range 3 {
 		before := ackedCount()
 		eventually(t, "progress", func() bool { return ackedCount() > before+2000 })
-		victim := c.waitForLeader()
+		victim := c.waitForLeader() // the leader's index in c.nodes
 		c.kill(victim)
 		publishNodes()
 		before = ackedCount()
@@ -373,6 +374,7 @@ func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 		}
 		last = call.Seq
 	}
+	// The size is wire.MaxPayload.
 	if _, _, err := n.Propose(t.Context(), acceptCallCommands(9999, make([]byte, 1<<20+64<<10))); err != nil {
 		t.Fatalf("the largest payload: %v", err)
 	}
@@ -389,6 +391,7 @@ func TestUnreadableEntryStopsNode(t *testing.T) {
 	c.mustPropose(acceptCallCommands(1, nil))
 	var before uint64
 	n.View(func(m *fsm.Machine) { before = m.Hash() })
+	// The first byte of an entry is its format version, and version 99 does not exist.
 	future := n.raft.Apply([]byte{99, 1, 2, 3}, time.Second)
 	if err := future.Error(); err != nil {
 		t.Fatal(err)
@@ -459,7 +462,7 @@ func BenchmarkPropose(b *testing.B) {
 func TestSingleNodeLeadsWithoutElectionTimeout(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
-	c.waitForLeader() // fails the benchmark after 20 s
+	c.waitForLeader() // fails the test after 20 s, which is before the election timeout
 	c.kill(0)
 	c.start(0)
 	c.waitForLeader()

@@ -31,6 +31,7 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 	case hasIdentity && identity.ClusterID != "" && identity.ClusterID != clusterID:
 		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.ClusterID, ErrForeignDir)
 	}
+	// A running node holds a lock on this database file.
 	logPath := filepath.Join(dir, logstore.BoltFile)
 	if f, err := os.OpenFile(logPath, os.O_RDWR, 0); err == nil {
 		lockErr := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -40,8 +41,8 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 		}
 	}
 	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
-	// its log. The ".new" file is an unfinished snapshot record, and earlier releases had a "snapshots"
-	// directory.
+	// its log. SnapshotFile holds the metadata of the latest snapshot, and the ".new" file is an unfinished
+	// write of it. Earlier releases had a "snapshots" directory.
 	for _, name := range []string{
 		logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots",
 		stateDir, peersFile,
@@ -50,5 +51,7 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 			return fmt.Errorf("removing what is given up: %w", err)
 		}
 	}
+	// IsRefilling marks the directory as waiting for the leader's copy, so that its empty log is not taken
+	// for a lost one.
 	return disk.WriteIdentity(dir, disk.Identity{NodeName: nodeName, ClusterID: clusterID, IsRefilling: true})
 }

@@ -28,9 +28,12 @@ func pageSize(limit uint32) int {
 	return int(min(limit, httpapi.MaxPageSize))
 }
 
-// ListDeadLetters lists dead letters, newest first.
+// ListDeadLetters lists a function's dead letters (calls that failed permanently), newest first.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
+		// A function's calls may be stored under a name other than the public one that operators use. found
+		// is false if page.After, the last call of the previous page, is no longer a dead letter of the
+		// function.
 		calls, found := m.DeadLettersOf(l.config.Names.StoredNameFromPublic(m, function), page.After)
 		if !found {
 			return nil, false
@@ -72,6 +75,7 @@ func (s *Server) applyToDeadLetters(
 	}
 	selector := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
 	return s.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
+		// In the first batch, look up the name under which the function's calls are stored.
 		if selector.Function == "" {
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err

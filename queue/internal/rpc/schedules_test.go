@@ -15,7 +15,7 @@ func newJobCatalog(t *testing.T, jobs map[string]job.Configuration) *wire.JobCon
 	t.Helper()
 	catalog := &wire.JobConfigure{}
 	for name, c := range jobs {
-		c, problems := c.Complete()
+		c, problems := c.Complete() // fills in defaults and validates
 		text, err := json.Marshal(c)
 		if err != nil || len(problems) > 0 {
 			t.Fatal(err, problems)
@@ -25,6 +25,9 @@ func newJobCatalog(t *testing.T, jobs map[string]job.Configuration) *wire.JobCon
 	return catalog
 }
 
+// fillScheduleDetails adds the job's defaults to each schedule, and sets Problem if the schedule can no
+// longer run. A schedule fires only after LastUnixMs, so a future value is its start time. Configured means
+// that the schedule is part of the job's configuration.
 func TestFillScheduleDetails(t *testing.T) {
 	catalog := newJobCatalog(t, map[string]job.Configuration{
 		"daisy":                      {Image: "img:1", BackoffLimit: new(4), Visibility: job.Private},

@@ -39,7 +39,8 @@ func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.De
 	return nil
 }
 
-// Pull streams this node's copy of the function table.
+// Pull streams this node's copy of the function table, which lists the functions and their replicas. Records
+// that the requester already has may be omitted.
 func (s *Server) Pull(
 	_ context.Context, r *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
 ) error {
@@ -48,6 +49,7 @@ func (s *Server) Pull(
 		return connect.NewError(connect.CodeUnavailable, err)
 	}
 	for page := range pages {
+		// Only the first page has a digest, which summarizes the table and names its sender.
 		if d := page.GetDigest(); d != nil {
 			d.Sender = s.config.Name
 		}

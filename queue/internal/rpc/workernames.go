@@ -68,6 +68,7 @@ func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		s.workerNames.recordClaim(e.Record.GetName())
+		// Also claim the name under which the workload's calls are stored, which may include its namespace.
 		s.workerNames.recordClaim(s.config.Names.StoredName(e.Record.GetName(), e.Record.GetWorkload()))
 	}
 }
@@ -78,6 +79,7 @@ func (s *Server) OnFunctionChanged(e *table.Entry) {
 func (s *Server) deleteClaimedNames(ctx context.Context) {
 	s.workerNames.swapClaims(map[string]bool{})
 	defer s.workerNames.swapClaims(nil)
+	// Stored names depend on the home namespace, which is recorded in the replicated state, so load it first.
 	s.config.Node.View(s.config.Names.LoadHomeNamespace)
 	for _, e := range s.config.Table.All() {
 		s.OnFunctionChanged(e)

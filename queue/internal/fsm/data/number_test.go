@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// maxDecimal is the largest value of a decimal counter: 2^96 - 1, as for the decimal type of .NET.
 const maxDecimal = "79228162514264337593543950335"
 
 func TestCounters(t *testing.T) {
@@ -58,8 +59,8 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// Any sum that a counter stores must be recognized as a number, so that it stays in memory, and must parse to
-// the same value.
+// Only values that look like numbers are kept in memory, where counter operations can read them. So any sum
+// that a counter stores must look like a number, and must parse to the same value.
 func FuzzDecimals(f *testing.F) {
 	f.Add("1.50", "-1.5e3")
 	f.Add(maxDecimal, "1e-28")

@@ -34,9 +34,9 @@ func (r Range) StartMs(now int64) int64 {
 
 // step holds the totals of one time interval. The fields are stored in this order, four bytes each.
 type step struct {
-	Calls, Errors, Wakes     uint32
-	ReplicaMs, AwakeMs       uint32 // running time summed over all replicas; time with at least one replica
-	CallSeconds, WakeSeconds float32
+	Calls, Errors, Wakes     uint32  // a wake is a start from zero replicas
+	ReplicaMs, AwakeMs       uint32  // running time summed over all replicas; time with at least one replica
+	CallSeconds, WakeSeconds float32 // total duration of the calls and of the wakes
 }
 
 // add adds other to s. Counts saturate instead of overflowing, and negative or implausibly large durations
@@ -107,5 +107,5 @@ func (s *State) addToStep(f *function, r Range, atMs int64, sums step) {
 		s.pageCount++
 	}
 	f.pages[r][i].steps[atMs/r.StepMs()%stepsPerPage].add(sums)
-	s.dirty[f.pageKey(r, pageNumber)] = true
+	s.dirty[f.pageKey(r, pageNumber)] = true // the current command must store this page
 }

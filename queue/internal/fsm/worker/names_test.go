@@ -47,7 +47,7 @@ func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	}
 }
 
-func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
+func TestDeleteNamesCommandRemovesConnectedAndUnusedNames(t *testing.T) {
 	fx := newFixture(t)
 	fx.joinAndLeave(&wire.WorkerFunction{Name: "departed"})
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
@@ -61,6 +61,8 @@ func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
 	}
 }
 
+// Unused names count against the quota of their owner: the holder of the API key that registered them
+// (Holder), or else their namespace. The quota limits both their number and their size.
 func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 	fx := newFixture(t)
 	fx.joinAndLeave(&wire.WorkerFunction{Name: "modest", Holder: "key:b"})
@@ -108,7 +110,8 @@ func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 	}
 }
 
-// A reader that applies Changes after any number of commands has the same records as the state.
+// A reader that keeps a copy of the records, and updates it from State.Changes after any number of commands,
+// has the same records as the state.
 func TestChangesKeepReaderUpToDate(t *testing.T) {
 	random, fx := rand.New(rand.NewPCG(1, 2)), newFixture(t)
 	functions, workers := map[string]*wire.WorkerFunction{}, map[string]*wire.Worker{}
@@ -117,7 +120,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 	for round := range 300 {
 		commandCount := random.IntN(5)
 		if round == 100 {
-			commandCount = 3 * maxJournalEntries
+			commandCount = 3 * maxJournalEntries // overflows the journal of recent changes
 		}
 		for range commandCount {
 			fx.nowMs++
@@ -161,6 +164,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 				round, functions, workers, fx.functions, fx.workers)
 		}
 	}
+	// A complete list is needed only in the first round and after the journal has overflowed.
 	if completeCount != 2 || len(fx.journal.entries) > maxJournalEntries+2 {
 		t.Errorf("%d complete and %d partial lists, %d journal entries", completeCount, partialCount, len(fx.journal.entries))
 	}

@@ -82,7 +82,7 @@ func runScript(t *testing.T, script string) string {
 type scriptRunner struct {
 	t      *testing.T
 	node   Node
-	refill RefillProgress
+	refill RefillProgress // how far the leader has copied its data into the node's directory
 }
 
 func (s *scriptRunner) runLine(out *strings.Builder, line string) {
@@ -149,6 +149,8 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 }
 
 func (s *scriptRunner) startNode(out *strings.Builder, f lineFields) {
+	// others= is the number of other members in the settings. In the identity file, epoch= counts the starts
+	// on the directory, and refilled means that the leader is still copying its data into it.
 	d := Directory{
 		Path: "/data", NodeName: "a", HasLog: f["log"] != "", RejoinRequested: f["rejoin"] != "",
 		JoinRequested:    f["join"] != "",
@@ -162,6 +164,7 @@ func (s *scriptRunner) startNode(out *strings.Builder, f lineFields) {
 		}
 	}
 	if epoch, ok := f["copy"]; ok {
+		// The value is EPOCH, or DIRECTORY_ID/EPOCH to give the copy a directory ID other than "d".
 		directory, number, hasDirectoryID := strings.Cut(epoch, "/")
 		if !hasDirectoryID {
 			directory, number = "d", epoch

@@ -13,7 +13,7 @@ import (
 func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, err := Open(dir, 0, nil)
+	s, err := Open(dir, 0, nil) // no minimum log index, and no Raft log to read payloads from
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
+// A seqMap maps sequence numbers to values. It must tell a stored nil value from an absent number.
 func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 4))
