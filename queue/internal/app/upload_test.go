@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// putPartOp returns the operation that stores one part of a call's body for the edge with this session ID.
+// putPartOp returns the operation that stores one part of a call's body for the edge (proxy process) with
+// this session ID. id is the ID of the call, and parts are numbered from 0.
 func putPartOp(id []byte, session uint64, number uint32, data []byte) *wire.Op {
 	return &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{Id: id, Session: session, Number: number, Data: data}}}
 }
@@ -19,7 +20,8 @@ func dropUploadOp(id []byte) *wire.Op {
 	return &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: id}}}
 }
 
-// acceptUploadOp returns the operation that enqueues a call whose body was uploaded in parts.
+// acceptUploadOp returns the operation that enqueues a call to function "f" whose body was uploaded in parts.
+// Its payload, "head", stands for the rest of the HTTP request.
 func acceptUploadOp(id []byte, parts uint32, size int, checksum uint32) *wire.Op {
 	op := acceptOp(id, "f", "head")
 	op.GetAccept().Parts, op.GetAccept().BodySize, op.GetAccept().BodySum = parts, uint64(size), checksum
@@ -33,7 +35,9 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
+	// Function "f" has the default settings and one ready replica, "f-0".
 	c.putFunction("f", nil, "f-0")
+	// "a" identifies this start of the edge process, which accepts 10 attempts at once.
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	body := bytes.Repeat([]byte("0123456789abcdef"), (2*wire.PartSize+wire.PartSize/2)/16)
 	id := newID()
@@ -43,6 +47,7 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 			putPartOp(id, edge.welcome.GetSession(), uint32(offset/wire.PartSize),
 				body[offset:min(offset+wire.PartSize, len(body))]))
 	}
+	// Operation 3 repeats a part, and must be reported as a duplicate. The checksum 77 is arbitrary.
 	ops = append(ops, ops[1], acceptUploadOp(id, 3, len(body), 77))
 	for i, r := range c.submit(client, ops...) {
 		if r.GetCode() != wire.Code_CODE_OK || r.GetRepeated() != (i == 3) {
@@ -50,6 +55,7 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 		}
 	}
 	grant := edge.nextGrant()
+	// Size counts the 4 bytes of the payload as well as the body.
 	if string(grant.GetId()) != string(id) || string(grant.GetPayload()) != "head" ||
 		grant.GetBodySize() != uint64(len(body)) ||
 		grant.GetBodySum() != 77 || grant.GetSize() != uint64(4+len(body)) {
@@ -84,6 +90,7 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 	}
 	edge.respond(grant, 200)
 	edge.expectAck(grant, wire.Code_CODE_OK)
+	// The call succeeds after 1 attempt.
 	c.waitForFinalState(client, id, stateSucceeded, 1)
 	if _, err := read(grant.GetFence(), 0); connect.CodeOf(err) != connect.CodeNotFound {
 		t.Errorf("reading after the call finished: %v", err)
@@ -91,7 +98,7 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 }
 
 // An external caller must not be able to exhaust the upload quota by sending large bodies without their last
-// byte.
+// byte. Together, external callers without an API key may use SharePercent of MaxUploadBytes, here 5 bytes.
 func TestExternalUploadsLeaveCapacityForOtherCallers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.SharePercent = 10, 50 })

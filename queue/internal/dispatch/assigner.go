@@ -12,14 +12,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// replicaSkipDuration is how long a replica is skipped after an edge has released a call meant for it, that
-// is, given the call back unsent.
+// replicaSkipDuration is how long a replica is skipped after an edge (a proxy process, which delivers calls)
+// has released a call meant for it, that is, given the call back unsent.
 const replicaSkipDuration = 200 * time.Millisecond
 
 // assigner makes the leader's scheduling decisions. Chiefly it issues grants, each of which permits one edge
 // to make one attempt to deliver a call. It holds the state that is not replicated: per-function queues,
 // concurrency slots, session timers, and the commands to propose next. It is built from the state machine
 // when the node becomes leader, and then follows every change.
+//
+// A session is the registration of an edge or a scaler with the queue, and expires without heartbeats. The
+// function table lists the deployed functions with their settings and replicas.
 //
 // Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
 // nothing blocks, and its owner does the locking.
@@ -29,24 +32,30 @@ type assigner struct {
 	queues         map[string]*functionQueue
 	runnableQueues []*functionQueue // queues that may have a call to grant, in round-robin order
 	attempts       map[raftcmd.ID]*attempt
+	// pendingGrants holds the grants that are decided but not committed yet, by call ID.
 	pendingGrants  map[raftcmd.ID]*pendingGrant
 	sessions       map[uint64]*session
 	connectedEdges []*session
 	edgeCursor     int // rotates the starting point of pickEdge
 
-	attemptsToFinish    []*attempt // attempts whose Finish command has yet to be proposed
-	sessionsToExpire    []*session
-	orphanGrants        []*pendingGrant // grants that dead-letter the calls of long-deleted functions
-	callsToExpire       []callExpiry    // calls that have exceeded their maximum age
+	attemptsToFinish []*attempt // attempts whose Finish command has yet to be proposed
+	sessionsToExpire []*session
+	// An orphan is a call whose function was deleted long ago. Its grant is never sent to an edge: the
+	// attempt is finished as soon as it starts, which makes the call a dead letter.
+	orphanGrants        []*pendingGrant
+	callsToExpire       []callExpiry // calls that have exceeded their maximum age
 	deadlines           priority.Heap[attemptDeadline]
 	queueTimers         priority.Heap[queueTimer]
 	callExpiries        priority.Heap[callExpiry] // calls that have a maximum age
 	expiryTrackedCalls  map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
 	nextCallExpiryAt    time.Time                 // when the earliest of callExpiries is due, on the monotonic clock
 	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
-	pauses              pauseTracker
-	uploads             uploadTracker
-	// syncSlots divides the concurrency limits for sync calls among the edges.
+	// pauses tracks when operators have paused functions, because that time does not count toward a call's
+	// age.
+	pauses  pauseTracker
+	uploads uploadTracker
+	// syncSlots divides the concurrency limits for synchronous calls, which bypass the queue, among the
+	// edges. These slots are separate from those that attempts hold.
 	syncSlots           syncSlots
 	nextSessionExpiryAt time.Time // no session expires earlier; zero means check now
 
@@ -137,6 +146,7 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 			if c.Lock.Session == 0 {
 				a.overrideOrLockChangedIndex = index
 			}
+		// A kind is a pluggable state machine, such as the one for jobs.
 		case fsm.TopicKind:
 			if c.KindChange.Kind == job.Kind.Number {
 				a.jobsChangedIndex = index
@@ -167,10 +177,14 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		if c.PreviousState == fsm.Dead { // a requeued dead letter reuses its seq, which may be in cancelledSeqs
+		// cancelledSeqs marks, by sequence number, the stale heap entries of calls that finished in any way
+		// while they waited. A requeued dead letter reuses its number, so a leftover mark would hide it.
+		if c.PreviousState == fsm.Dead {
 			q.purgeCancelled()
 			q.deadLettersRequeuedAt = now
 		}
+		// A direct grant is proposed together with the Accept command that enqueues the call. The edge gets
+		// it in the response to its submission instead of on its stream.
 		if pending := a.pendingGrants[c.Call.ID]; pending != nil && pending.isDirectGrant && currentAttempt == nil {
 			pending.seq = c.Call.Seq // the Grant command follows this Accept in the same entry, or is rolled back
 			return
@@ -211,6 +225,8 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	if att.spec == nil {
 		a.attemptsWithoutSpec++
 	}
+	// updateThrottle uses this to tell whether the replica has given non-busy responses since the attempt
+	// began.
 	att.responseCountAtStart = q.nonBusyResponseCount(att.Replica)
 	a.attempts[c.ID] = att
 	a.setDeadline(att, now)
@@ -315,7 +331,8 @@ func (a *assigner) releaseSlot(att *attempt) {
 	}
 }
 
-// releaseEdgeLoad stops counting an attempt against its edge's capacity.
+// releaseEdgeLoad removes an attempt from its edge's load, the number of attempts that count against the
+// edge's capacity.
 func (a *assigner) releaseEdgeLoad(att *attempt) {
 	if att.countsAsLoad {
 		att.countsAsLoad = false
@@ -346,7 +363,7 @@ func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Ti
 }
 
 // observeResult records whether the result shows the function to be busy, and returns the retry policy to
-// apply to it.
+// apply to it. A busy replica may be throttled, so that it gets fewer attempts at once.
 func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Time) retryPolicy {
 	policy := a.retryPolicyFor(att)
 	if result.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
@@ -435,6 +452,7 @@ func (a *assigner) tick(now time.Time) {
 		a.markRunnable(timer.functionQueue)
 	}
 	a.expireCalls(now)
+	// Where there are fewer syncSlots than edges that want one, the edges take turns.
 	a.rotateSlots(now)
 	a.uploads.tick(now)
 	if !a.nextSessionExpiryAt.After(now) {
@@ -534,6 +552,7 @@ func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 
 // setFunction applies a change of the function table. isInTable is false if the function was removed.
 func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
+	// The change may affect how syncSlots are divided among the edges.
 	a.redistributeSlots(now, f.tableName())
 	q, ok := a.queues[f.Name]
 	if !ok {
@@ -579,6 +598,7 @@ func (a *assigner) fillMissingSpecs(q *functionQueue, spec *function.Specificati
 // markTableSynced records that the function table is complete, which allows grants to be made.
 func (a *assigner) markTableSynced(now time.Time) {
 	a.tableSynced = true
+	// Divide the syncSlots of every function among the edges.
 	a.redistributeAllSlots(now)
 	for _, q := range a.queues {
 		a.markRunnable(q)

@@ -7,9 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// uploadTracker times out uploads. An upload is a large request body that an edge stores in parts before it
-// submits the call. It is normally dropped when its edge's session ends, but it would stay forever if a live
-// edge stopped sending parts.
+// uploadTracker times out uploads. An upload is a large request body that an edge (a proxy process) stores in
+// parts before it submits the call. It is normally dropped when its edge's session ends, but it would stay
+// forever if a live edge stopped sending parts.
 type uploadTracker struct {
 	byID         map[raftcmd.ID]*trackedUpload
 	idleTimeout  time.Duration    // an upload without a new part for this long is dropped
@@ -63,8 +63,9 @@ func (u *uploadTracker) tick(now time.Time) {
 	}
 }
 
-// takeDrops returns up to limit DropUpload commands for the next batch. An upload is spared if another part
-// arrives between its timeout and the drop.
+// takeDrops returns up to limit DropUpload commands for the next batch, and the uploads that they drop, for
+// requeueDrops. An upload is spared if another part arrives between its timeout and the drop: the command
+// carries the log index of the latest part, which then no longer matches.
 func (u *uploadTracker) takeDrops(limit int) (drops []*trackedUpload, commands []raftcmd.Command) {
 	n := min(len(u.pendingDrops), limit)
 	for _, upload := range u.pendingDrops[:n] {

@@ -11,9 +11,10 @@ type ClockRewinder interface {
 	RewindClock(e *Entry, fromUnixMs int64)
 }
 
-// rewindClock sets the machine's clock back, and clamps to it the stored times of past events: function
-// activity and session ends. Deadlines of calls, retained responses, idempotency keys and replica overrides
-// keep their values, so nothing expires early if the clock jumps forward again.
+// rewindClock sets the machine's clock back, and clamps to it the stored times of past events: when each
+// function was last active, and when sessions ended. Deadlines of calls, retained responses, idempotency keys
+// and replica overrides keep their values, so nothing expires early if the clock jumps forward again. If the
+// clock is not ahead of the target, the command changes nothing and counts as a duplicate.
 func (a *applier) rewindClock(c raftcmd.RewindClock) Result {
 	oldNowMs := a.nowMs
 	if c.ToUnixMs >= oldNowMs {

@@ -13,16 +13,17 @@ import (
 // is not kept.
 type keyDigest [16]byte
 
-// keyRecord describes the first Accept that used an idempotency key. It has no pointers, so that the garbage
-// collector need not scan a million keys.
+// keyRecord describes the first Accept (the command that enqueues a call) that used an idempotency key. It
+// has no pointers, so that the garbage collector need not scan a million keys.
 type keyRecord struct {
 	callID                raftcmd.ID
 	requestHash           raftcmd.Hash
 	expiresAtMs           int64          // the key may be reused from this time on
 	caller                raftcmd.Caller // who used the key; zero, like the fields below, in older releases' records
 	functionNumberPlusOne uint32         // 1 + index into Machine.functionsByNumber; 0 if the function is not recorded
-	isExternal            bool
-	isSecondary           bool // another caller used the same key first; see lookupKey
+	// isExternal marks a key from an external caller without an API key. Such callers share one quota.
+	isExternal  bool
+	isSecondary bool // another caller used the same key first; see lookupKey
 }
 
 // keyExpiry is an element of the heap that orders keys by expiry.
@@ -134,6 +135,7 @@ func (m *Machine) hasExpiredKey() bool {
 // addKey stores a key under a digest that is not in use.
 func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 	m.idempotencyKeys[digest] = k
+	// Add the key to the hash of the machine's state; false means that the key is not being removed.
 	m.updateKeyHash(digest, k, false)
 	m.keysByExpiry.Push(keyExpiry{k.expiresAtMs, digest})
 	if k.isSecondary {
@@ -145,6 +147,7 @@ func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 func (a *applier) dropEarliestExpiringKey() {
 	oldest := a.keysByExpiry.Pop()
 	k := a.idempotencyKeys[oldest.digest]
+	// Remove the key from the hash of the machine's state.
 	a.updateKeyHash(oldest.digest, k, true)
 	delete(a.idempotencyKeys, oldest.digest)
 	if k.isSecondary {

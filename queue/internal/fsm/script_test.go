@@ -74,8 +74,10 @@ func runScript(t *testing.T, script string) string {
 
 // scriptRunner executes the blocks of one golden file against a machine.
 type scriptRunner struct {
-	t             *testing.T
-	machine       *Machine
+	t       *testing.T
+	machine *Machine
+	// storedRecords stands in for the store on disk: it holds the records that Apply has written, by
+	// formatKey.
 	storedRecords map[string]string
 	entryIndex    uint64
 }
@@ -264,9 +266,10 @@ func parseFields(line string) scriptFields {
 	return f
 }
 
+// getInt returns a field's value as a number, or 0 if it is missing or not a number.
 func (f scriptFields) getInt(key string) int64 {
-	counters, _ := strconv.ParseInt(cmp.Or(f[key], "0"), 10, 64)
-	return counters
+	value, _ := strconv.ParseInt(cmp.Or(f[key], "0"), 10, 64)
+	return value
 }
 
 // scriptID returns the call ID for a short word in a script.
@@ -278,6 +281,7 @@ func scriptID(word string) (id raftcmd.ID) {
 func formatID(id raftcmd.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
 var (
+	// The names that the golden files use, indexed by result code and by State. "Waiting" stands for Delayed.
 	codeNames  = []string{"ok", "not found", "conflict", "stale", "invalid", "full"}
 	stateNames = []string{"new", "Queued", "Running", "Awaiting", "Waiting", "Succeeded", "Dead", "Cancelled"}
 )
@@ -376,11 +380,13 @@ var bucketNames = []string{
 	"meta", "call", "payload", "function", "session", "lock", "activity", "override", "key", "upload",
 }
 
+// formatKey returns the bucket and key of the record that o writes or deletes.
 func formatKey(o Op) string {
 	switch o.Bucket {
 	case BucketUpload:
 		return fmt.Sprintf("%s/%s", bucketNames[o.Bucket], formatID(raftcmd.ID(o.Key)))
 	case BucketCall, BucketPayload, BucketSession:
+		// The key of a body part is a sequence number (8 bytes) followed by the part number (4 bytes).
 		if len(o.Key) == 12 {
 			return fmt.Sprintf("%s/%d.%d", bucketNames[o.Bucket], binary.BigEndian.Uint64(o.Key),
 				binary.BigEndian.Uint32(o.Key[8:]))

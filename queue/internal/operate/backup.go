@@ -39,6 +39,7 @@ FILE has been read and checked.
 // stdioPath is the file argument that selects standard input or output.
 const stdioPath = "-"
 
+// runBackup implements the "queue backup" command.
 func runBackup(ctx context.Context, inv *invocation) error {
 	path, err := inv.fileArg()
 	if err != nil {
@@ -79,6 +80,7 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 	) (bool, error) {
 		f, err := os.OpenFile(partialPath, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
+			// true tells retryOnLeader that the operation is over, so it does not retry.
 			return true, fmt.Errorf("making the backup's file: %w", err)
 		}
 		header, err = downloadBackup(ctx, client, leader, f)
@@ -179,6 +181,8 @@ func streamEndError(err error) error {
 	return fmt.Errorf("receiving the backup: %w", err)
 }
 
+// runRestore implements the "queue restore" command. inv.Name and inv.Members come from QUEUE_NAME and
+// QUEUE_MEMBERS.
 func runRestore(_ context.Context, inv *invocation) error {
 	path, err := inv.fileArg()
 	if err != nil {
@@ -215,6 +219,7 @@ func runRestore(_ context.Context, inv *invocation) error {
 		return raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log)
 	}
 	if inv.keepOldData {
+		// Restore into a staging directory, and move the old data to a subdirectory only if that succeeds.
 		oldDataDir, err := replaceContents(inv.dataDir, restoreInto)
 		if err != nil {
 			return err

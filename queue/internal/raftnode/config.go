@@ -33,10 +33,11 @@ type Config struct {
 	// time.
 	Dir string
 	Log *slog.Logger
-	// LogKind selects where entries are stored. The default is LogSegments.
+	// LogKind selects whether Raft log entries are stored in segment files (LogSegments, the default) or in a
+	// bbolt database.
 	LogKind LogKind
-	// Clock is the wall clock that timestamps proposals and is compared with other nodes. The default is
-	// time.Now.
+	// Clock is the wall clock that timestamps proposals. It is compared with the other nodes' clocks to
+	// detect skew. The default is time.Now.
 	Clock func() time.Time
 
 	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. A snapshot copies
@@ -48,9 +49,9 @@ type Config struct {
 	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
 	// up from the log. The default is 64 MiB.
 	TrailingBytes int64
-	// MaxPayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
-	// times the size of those payloads is kept. The default is 2 GiB or a quarter of the disk, whichever is
-	// less.
+	// MaxPayloadLogBytes limits how much extra log is kept so that the payloads of unfinished calls can be
+	// read from it instead of being copied to the state store. At most four times the size of those payloads
+	// is kept. The default is 2 GiB or a quarter of the disk, whichever is less.
 	MaxPayloadLogBytes int64
 
 	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
@@ -63,8 +64,9 @@ type Config struct {
 	// DiskLimits sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %,
 	// and reserve 64 MiB in a ballast file, which is deleted to make space when the disk fills up.
 	DiskLimits disk.Limits
-	// RejoinClusterID is the installation ID of the cluster whose leader should fill an empty directory with
-	// its data. Without it, an empty directory is rejected if the cluster already exists.
+	// RejoinClusterID lets a node that has lost its data rejoin. It is the installation ID (the cluster's
+	// unique ID) of the cluster whose leader should fill the empty directory. Without it, an empty directory
+	// is rejected if the cluster already exists.
 	RejoinClusterID string
 
 	// Tests set these to inject disk faults.

@@ -70,7 +70,8 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		t.Fatal("the node kept running after a failed log write")
 	}
 	appendErr.Store(nil)
-	// Later starts bypass the page cache, until one of them succeeds.
+	// The failed write leaves a marker in the directory, which makes later starts evict its files from the
+	// page cache, until one start succeeds. Checking the marker removes it, so the check uses a copy.
 	stopAndCheckFailureMarker := func(want bool) {
 		t.Helper()
 		c.kill(0)
@@ -91,7 +92,8 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	stopAndCheckFailureMarker(false)
 }
 
-// Several failed starts in a row must not make the directory look like a foreign or rolled-back one.
+// A node rejects a data directory whose identity file, which names its node and Raft log, does not match the
+// log. Several failed starts in a row must not cause such a mismatch.
 func TestRepeatedFailedStartsKeepDirectoryUsable(t *testing.T) {
 	t.Parallel()
 	for _, firstStart := range []bool{true, false} { // on a new directory, and on one that has been used

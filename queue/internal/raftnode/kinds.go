@@ -17,8 +17,8 @@ import (
 // (docs/extending.md).
 var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 
-// ErrKindUnsupported means that a proposal was not submitted because a member runs a release that does not know its
-// kind.
+// ErrKindUnsupported means that a proposal was not submitted to Raft because a cluster member runs a release
+// that does not know the kind (pluggable state machine) of one of its commands.
 var ErrKindUnsupported = errors.New(
 	"not handed over: a member of the cluster runs a release that does not know this command yet")
 

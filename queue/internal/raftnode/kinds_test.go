@@ -31,8 +31,8 @@ type note struct {
 	seq         uint64 // sequence number of its payload
 }
 
-// writeNote returns the command that writes a note: 'w', the expiry time (8 bytes), then name=text.
-func writeNote(name, text string, expiresAtMs int64) []raftcmd.Command {
+// writeNoteCommands returns the command that writes a note: 'w', the expiry time (8 bytes), then name=text.
+func writeNoteCommands(name, text string, expiresAtMs int64) []raftcmd.Command {
 	body := binary.BigEndian.AppendUint64([]byte{'w'}, uint64(expiresAtMs))
 	return []raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
@@ -64,6 +64,7 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	book.notes[string(name)] = n
 	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)),
 		text...))
+	// The name reaches the node's OnChange callbacks as an event.
 	e.Notify(string(name))
 	if string(name) == "notify" {
 		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
@@ -116,7 +117,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	wantNotes := map[string]string{}
 	putNote := func(name, text string) {
 		t.Helper()
-		if r := c.mustPropose(writeNote(name, text, neverExpires))[0]; r.Code != fsm.OK {
+		if r := c.mustPropose(writeNoteCommands(name, text, neverExpires))[0]; r.Code != fsm.OK {
 			t.Fatalf("%s: %+v", name, r)
 		}
 		wantNotes[name] = text
@@ -153,7 +154,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	if first, second := <-kindEvents, <-kindEvents; first != "notify" || second != "a" {
 		t.Errorf("got changes %v and %v", first, second)
 	}
-	if r := c.mustPropose(writeNote("a", "2", neverExpires))[0]; !r.IsDuplicate {
+	if r := c.mustPropose(writeNoteCommands("a", "2", neverExpires))[0]; !r.IsDuplicate {
 		t.Errorf("the key of a note: %+v", r)
 	}
 	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code !=
@@ -184,7 +185,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	c.start(lagging)
 	checkNotes("after a snapshot")
 
-	eventually(t, "votes of all", func() bool { // wait until the restarted node is admitted
+	eventually(t, "votes of all", func() bool { // wait until the restarted node may vote again
 		voting, _ := c.nodes[lagging].VotingStatus()
 		return voting
 	})
@@ -207,8 +208,8 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 		results, _, _ := m.Apply(index, raftcmd.Batch{NowUnixMs: 100, Commands: commands})
 		return results[0]
 	}
-	apply(1, writeNote("soon", "x", 50))
-	apply(2, writeNote("later", "y", 200))
+	apply(1, writeNoteCommands("soon", "x", 50))
+	apply(2, writeNoteCommands("later", "y", 200))
 	if m.Hash() == emptyHash || len(m.CleanupCommands(49)) != 0 {
 		t.Fatal("the hash did not change, or a note expired early")
 	}
@@ -232,10 +233,13 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 		if got := n.KindVersion("note"); got != version {
 			t.Errorf("%s: version %d, want %d", situation, got, version)
 		}
-		if err := n.checkKindsSupported(writeNote("a", "b", 0)); errors.Is(err, ErrKindUnsupported) != (version == 0) {
+		if err := n.checkKindsSupported(writeNoteCommands("a", "b", 0)); errors.Is(err,
+			ErrKindUnsupported) != (version == 0) {
 			t.Errorf("%s: %v", situation, err)
 		}
 	}
+	// reportVersions simulates a status poll in which the named peer reports its kind versions. This node's
+	// own status is empty. setMembers then recomputes the versions that all members share.
 	reportVersions := func(name string, versions map[string]uint8) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", KindVersions: versions,
@@ -259,12 +263,13 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 func TestUnknownKindIsAnError(t *testing.T) {
 	t.Parallel()
 	m := fsm.New()
-	if err := m.CheckKinds(raftcmd.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
+	if err := m.CheckKinds(raftcmd.Batch{Commands: writeNoteCommands("a", "b", 0)}); err == nil {
 		t.Error("a command of an unknown kind was accepted")
 	}
 	load := func(yield func(fsm.Op) error) error {
 		return yield(fsm.Op{Bucket: fsm.BucketKindRecords, Key: []byte{noteKind.Number, 'a'}, Value: make([]byte, 16)})
 	}
+	// 1 is the index of the last applied log entry.
 	if _, err := fsm.Load(1, load); err == nil {
 		t.Error("a record of an unknown kind was ignored")
 	}

@@ -19,8 +19,9 @@ import (
 
 // Restore initializes an empty data directory from a backup, with the given membership. index and term
 // identify the last log entry that the backup contains. Every member must be restored from the same backup.
-// The directory gets a new ID and no records of other nodes, so that it is not mistaken for a rolled-back
-// copy. If the backup is truncated, its reader must return an error other than io.EOF.
+// Nodes remember each other's progress, to detect a directory that was replaced by an older copy. The
+// restored directory gets a new ID and no such records, so that it is not mistaken for one. If the backup is
+// truncated, its reader must return an error other than io.EOF.
 func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
 ) (err error) {
@@ -71,6 +72,8 @@ func Restore(
 	if err := checksummedLog.SetUint64(keyCurrentTerm, term); err != nil {
 		return fmt.Errorf("writing the term: %w", err)
 	}
+	// New sequence numbers, which clients see as ETags, start above SequenceFloor, so that those issued after
+	// the backup was taken are not issued again.
 	return resetIdentity(dir, checksummedLog, disk.Identity{
 		NodeName: nodeName, ClusterID: state.InstallationID(),
 		SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
@@ -104,7 +107,7 @@ func installAndLoad(store *statestore.Store, log *slog.Logger) (state *fsm.Machi
 	if err := store.InstallIncoming(); err != nil {
 		return nil, err
 	}
-	a, err := newApplier(store, log, func(error) {}) // nothing is applied
+	a, err := newApplier(store, log, func(error) {}) // no entry is applied, so fatal errors need no handler
 	if err != nil {
 		return nil, err
 	}

@@ -7,16 +7,21 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// While neither node's status changes, the node with the lower name polls the other every idlePollInterval,
-// and is polled back every idleReversePollInterval. Each poll counts as contact for both nodes. Edges report
-// a node as down after 3 s without contact.
+// Nodes poll each other's status, normally every statusInterval. While neither node's status changes, the
+// node with the lower name polls the other every idlePollInterval, and is polled back every
+// idleReversePollInterval. Each poll counts as contact for both nodes. Edges (the proxy processes) report a
+// node as down after 3 s without contact.
 const idlePollInterval, idleReversePollInterval = 2 * statusInterval, 10 * statusInterval
 
 // statusSummary is the part of a status that other nodes act on.
 type statusSummary struct {
+	// incarnation is random for each process start, and cluster is the cluster's ID. state is the admission
+	// state: a node is admitted, and may vote, once its data directory has been verified.
 	incarnation, cluster, state string
-	progress                    admission.Progress
-	diskLevel                   uint8
+	// progress is the node's Raft term and commit index.
+	progress admission.Progress
+	// diskLevel is a disk.Level: which usage limit the node's disk has reached.
+	diskLevel uint8
 }
 
 func summarizeStatus(s admission.Status) statusSummary {
@@ -72,6 +77,8 @@ func (f *statusPollFilter) canSkip(ownName, peer string, now time.Time, own admi
 		interval = idlePollInterval
 	}
 	previous, admittedState := f.lastExchange[peer], admission.Admitted.String()
+	// canSkip is asked once per statusInterval. The margin of half that keeps jitter from delaying a poll by
+	// a round.
 	if previous.own == summarizeStatus(own) && own.State == admittedState && previous.remote.state == admittedState &&
 		now.Sub(previous.polledAt) < interval-statusInterval/2 {
 		return true

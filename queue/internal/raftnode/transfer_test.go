@@ -15,12 +15,15 @@ import (
 func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
+	// Once all nodes may vote, start an election on node 0 instead of waiting for the long timeout.
 	c.waitForAdmission()
 	c.nodes[0].campaignNow()
 	var lastCallNumber atomic.Uint64
 	for round := range 20 {
 		leader := c.nodes[round%3]
 		eventually(t, "leader", leader.IsServingAsLeader)
+		// The leader resends its commit index every RepeatInterval, which would hide a hang, so time out
+		// before that.
 		ctx, cancel := context.WithTimeout(t.Context(), transport.RepeatInterval/2)
 		var writers sync.WaitGroup
 		commitBefore := leader.CommitIndex()

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask serves an operator's HTTP request that an edge has forwarded to the queue's leader. Package httpapi has
-// the routes.
+// Ask is the RPC that serves an operator's HTTP request, which an edge (a proxy process) has forwarded to the
+// queue's leader. Package httpapi has the routes.
 func (s *Server) Ask(
 	ctx context.Context, r *connect.Request[wire.AskRequest],
 ) (*connect.Response[wire.AskResponse], error) {
@@ -26,7 +26,8 @@ func (s *Server) Ask(
 	return connect.NewResponse(resp), nil
 }
 
-// leaderAPI implements httpapi.Queue. Its methods return RPC errors.
+// leaderAPI adapts Server to httpapi.Queue, through which those routes access the queue. Its methods return
+// RPC errors.
 type leaderAPI struct{ *Server }
 
 // ReadState calls read with a state machine that includes everything committed so far. It fails unless this node

@@ -15,8 +15,11 @@ import (
 
 // Client roles. A client's token determines its role.
 const (
-	RoleEdge   = "edge"
-	RoleQueue  = "queue"
+	// RoleEdge is a proxy process, which submits and delivers calls.
+	RoleEdge = "edge"
+	// RoleQueue is another queue node, or an operator's queue command.
+	RoleQueue = "queue"
+	// RoleScaler is the process that starts and stops replicas.
 	RoleScaler = "scaler"
 )
 
@@ -60,9 +63,10 @@ func authorizeOps(role string, ops []*wire.Op) error {
 	return nil
 }
 
-// ownsSession reports whether the caller opened the session: it has the role for the session's kind, and
-// knows the incarnation, the secret ID of the process that opened it. It returns true for an unknown session,
-// for which the state machine then returns an error.
+// ownsSession reports whether the client that sent this Submit request opened the session (its registration
+// with the queue): it has the role for the session's kind, and knows the incarnation, the secret ID of the
+// process that opened it. It returns true for an unknown session, for which the state machine then returns an
+// error.
 func (su *submission) ownsSession(c *wire.CloseSession) bool {
 	isOwner := true
 	su.server.config.Node.View(func(m *fsm.Machine) {

@@ -28,9 +28,11 @@ const (
 	maxSchedulePageBytes = 1 << 20
 )
 
-// admitSchedulePut validates new schedules, including the runs that they will start, and converts them to their
-// stored form.
+// admitSchedulePut validates new schedules, including the runs that they will start, and converts them in
+// place to their stored form. Like the other admit methods, it runs before the request is proposed to Raft,
+// and returns the result for the client if the request is refused, or nil if it may proceed.
 func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
+	// The catalog holds the configurations of all jobs.
 	catalog, refusal := s.usableJobCatalog()
 	if refusal != nil {
 		return refusal
@@ -59,17 +61,19 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.classifyForJob(catalog,
+		// Neighbor holds the caller's namespaces. How far the caller is trusted can depend on the job's
+		// namespace.
+		callerKind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.classifyForJob(catalog,
 			findJobConfig(catalog, sched.GetJob()))
 		if !visible {
 			return jobNotFound(sched.GetJob())
 		}
-		name, configuration, _, refusal := buildRun(catalog, sched.GetJob(), schedule.Request, jobPermissionsOf(kind))
+		name, configuration, _, refusal := buildRun(catalog, sched.GetJob(), schedule.Request, jobPermissionsOf(callerKind))
 		if refusal != nil {
 			return refusal
 		}
 		stored := &wire.JobSchedule{
-			Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: kind, Key: key,
+			Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: callerKind, Key: key,
 		}
 		schedule.Since = "" // the start time is now stored as LastUnixMs, the latest due time that counts as handled
 		stored.Schedule, err = json.Marshal(configuration.StripDefaults(schedule))
@@ -110,6 +114,7 @@ func linkReplacedSchedules(newSchedules, existing []*wire.JobSchedule) {
 		unmatched = slices.DeleteFunc(unmatched, hasID(sched.GetId()))
 	}
 	for _, sched := range newSchedules {
+		// Skip a schedule that has an explicit start time or is already stored.
 		if sched.GetLastUnixMs() > 0 || slices.ContainsFunc(existing, hasID(sched.GetId())) {
 			continue
 		}
@@ -216,6 +221,8 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 	if err != nil {
 		return refusalf(wire.Code_CODE_INVALID, "%v", err), nil
 	}
+	// Callback is the async call that reports the end of a replaced run. Only the leader may set it, not the
+	// client.
 	fire.Callback = nil
 	switch schedule.ConcurrencyPolicy {
 	case job.Forbid:
@@ -262,7 +269,8 @@ func schedulePermissions(sched *wire.JobSchedule) job.Caller {
 	return jobPermissionsOf(sched.GetCallerKind())
 }
 
-// schedulePage returns copies of as many leading schedules as fit into about maxSchedulePageBytes.
+// schedulePage returns copies of as many leading schedules as fit into about maxSchedulePageBytes. Place is a
+// schedule's position in the order of acceptance.
 func schedulePage(schedules []*wire.JobSchedule) (page []*wire.JobSchedule) {
 	for size := 0; len(page) < len(schedules) && size < maxSchedulePageBytes; {
 		sched := schedules[len(page)]

@@ -25,13 +25,15 @@ func (s *Server) statsBudgetBytes() int64 {
 	return min(s.config.MaxStatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
 }
 
-// StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are.
+// StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are. Its
+// receiver is the wrapper of Server that the operators' HTTP routes (package httpapi) use.
 func (l leaderAPI) StatsUnavailableReason() string {
 	switch {
 	case l.config.MaxStatsBytes == 0:
 		return "The queue keeps no statistics, because QUEUE_STATS_BYTES is 0."
 	case l.statsBudgetBytes() == 0:
 		return "The queue keeps no statistics while its disk is nearly full. Give the disk more room."
+	// Version 0 means that some node does not know the state machine for statistics.
 	case l.config.Node.KindVersion(statsfsm.Kind.Name) == 0:
 		return "The queue keeps statistics when all its nodes run this release. Finish the upgrade."
 	}
@@ -54,7 +56,8 @@ func (s *Server) HandIn(
 	}); err != nil {
 		return nil, err
 	}
-	// Room is the storage budget in bytes. With 0, the state machine deletes all statistics.
+	// The leader, not the sender, sets Room, the storage budget in bytes, so that every node applies the same
+	// one. With 0, the state machine deletes all statistics.
 	report.Room = s.statsBudgetBytes()
 	if report.Room == 0 {
 		report.Entries = nil
@@ -80,6 +83,8 @@ func (s *Server) HandIn(
 	if report.Room == 0 { // operators wait for this line before they downgrade to a release without statistics
 		s.config.Log.Info("statistics deleted", "reason", leaderAPI{s}.StatsUnavailableReason())
 	}
+	// Stale means that the report is from a scaler other than the one whose state the statistics hold, so the
+	// sender must send its full state.
 	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
 }
 
@@ -88,7 +93,8 @@ func validateStatsReport(role string, report *wire.StatsReport) error {
 		return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may report calls only", role))
 	}
 	for _, e := range report.GetEntries() {
-		// A name may include its namespace.
+		// A function's name may include its namespace. A Level entry holds a function's replica count and
+		// namespace.
 		if len(e.GetFunction()) > 2*maxNameBytes || len(e.GetLevel().GetNamespace()) > maxNameBytes {
 			return connect.NewError(connect.CodeInvalidArgument, errors.New("a name in the report is too long"))
 		}

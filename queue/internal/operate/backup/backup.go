@@ -25,7 +25,7 @@ var ErrInvalid = errors.New("backup cannot be used")
 
 // Header describes the origin and extent of a backup.
 type Header struct {
-	Installation  string `json:"Installation"` // installation ID
+	Installation  string `json:"Installation"` // unique ID of the SlimFaas installation
 	Node          string `json:"Node"`         // node that produced the backup
 	Version       string `json:"Version"`      // program version of that node
 	Index         uint64 `json:"Index"`        // last log entry included

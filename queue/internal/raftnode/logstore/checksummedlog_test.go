@@ -39,7 +39,7 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	stat := func(string) (disk.Space, error) { return disk.Space{UsedPercent: 20, TotalBytes: 1 << 30}, nil }
 	limits := disk.Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90, BallastBytes: 4096}
-	d, err := disk.NewDisk(dir, limits, stat, slog.New(slog.DiscardHandler))
+	dataDisk, err := disk.NewDisk(dir, limits, stat, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,20 +47,21 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	defer segments.Close()
 	var fatalErr error
 	log := &ChecksummedLog{
-		file: fullDiskFile{segments, func() bool { return d.BallastBytes() > 0 }, diskFullErr},
-		disk: d, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: func(err error) { fatalErr = err },
+		file: fullDiskFile{segments, func() bool { return dataDisk.BallastBytes() > 0 }, diskFullErr},
+		disk: dataDisk, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: func(err error) { fatalErr = err },
 	}
+	// makeEntries takes the first and the last index, inclusive.
 	if err := segments.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || d.BallastBytes() == 0 {
-		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, d.BallastBytes())
+	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || dataDisk.BallastBytes() == 0 {
+		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, dataDisk.BallastBytes())
 	}
 	if err := log.DeleteRange(5, 9); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(5, 6)); err != nil || d.BallastBytes() != 0 || fatalErr != nil {
-		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, d.BallastBytes(), fatalErr)
+	if err := log.StoreLogs(makeEntries(5, 6)); err != nil || dataDisk.BallastBytes() != 0 || fatalErr != nil {
+		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, dataDisk.BallastBytes(), fatalErr)
 	}
 	// Without ballast the append fails, and only a restart corrects Raft's cached last entry.
 	log.file = fullDiskFile{segments, func() bool { return true }, diskFullErr}
@@ -92,16 +93,18 @@ func (f fullDiskFile) StoreLogs(logs []*raft.Log) error {
 // A node that crashed while installing a snapshot has an old log to which later entries cannot be appended.
 func TestVerifyRemovesLogOlderThanSnapshot(t *testing.T) {
 	t.Parallel()
-	d := openTestLog(t, t.TempDir(), LogSegments)
-	defer d.Close()
-	log := NewOfflineLog(d)
+	diskLog := openTestLog(t, t.TempDir(), LogSegments)
+	defer diskLog.Close()
+	// An offline log is a ChecksummedLog without a running node.
+	log := NewOfflineLog(diskLog)
 	if err := log.StoreLogs(makeEntries(1, 10)); err != nil {
 		t.Fatal(err)
 	}
 	snapshot := func(index uint64) raft.SnapshotStore {
 		return &SnapshotStore{latest: &raft.SnapshotMeta{ID: "s", Index: index, Term: 7}}
 	}
-	if last, _, err := log.Verify(snapshot(10)); err != nil || last != 10 || len(verifyAndListIndexes(t, d)) != 10 {
+	// Verify returns the index and term of the last entry, or of the snapshot if that is newer.
+	if last, _, err := log.Verify(snapshot(10)); err != nil || last != 10 || len(verifyAndListIndexes(t, diskLog)) != 10 {
 		t.Fatalf("with a snapshot at its end, the log ends at %d (%v)", last, err)
 	}
 	if last, term, err := log.Verify(snapshot(100)); err != nil || last != 100 || term != 7 {

@@ -145,7 +145,7 @@ func migrateToSegments(src *raftboltdb.BoltStore, dst segmentLog) error {
 	if err != nil {
 		return err
 	}
-	// Discard the entries that an interrupted migration has already copied.
+	// Discard the entries, up to and including last, that an interrupted migration has already copied.
 	if err := dst.log.TruncateFront(last); err != nil {
 		return err
 	}
@@ -282,6 +282,8 @@ func RecoverCorruption(err *error) func() {
 	return func() {
 		debug.SetPanicOnFault(previousSetting)
 		if p := recover(); p != nil {
+			// RejoinAdvice tells the operator how to refill the node from its cluster, whose ID is not known
+			// here.
 			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.RejoinAdvice(""))
 		}
 	}

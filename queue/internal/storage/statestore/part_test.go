@@ -31,10 +31,13 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	const partCount, partBytes = 40, 256 << 10 // more than fits into the in-memory write buffer
 	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, partBytes) }
 	id := raftcmd.ID{1}
+	// An upload belongs to the session of an edge (a proxy process), which is kind 1. The session's ID is the
+	// index of this log entry, 1.
 	commit(raftcmd.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
 	for n := range partCount {
 		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
 	}
+	// Accept enqueues the call. Its payload, "head", stands for the request without the body.
 	commit(raftcmd.Accept{
 		ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: partCount, Size: partCount * partBytes},
 	})
