@@ -10,10 +10,13 @@ import (
 )
 
 const (
+	// Final states of a call. A dead call has failed permanently.
 	stateSucceeded = wire.CallState_CALL_STATE_SUCCEEDED
 	stateDead      = wire.CallState_CALL_STATE_DEAD
 )
 
+// withRetryDelays allows one retry for each of the given delays, and makes the statuses 500 and 503
+// retryable.
 func withRetryDelays(seconds ...int) func(*function.Specification) {
 	return func(s *function.Specification) {
 		s.Configuration.DefaultAsync.TimeoutRetries = seconds
@@ -21,15 +24,18 @@ func withRetryDelays(seconds ...int) func(*function.Specification) {
 	}
 }
 
-// In these tests, a grant assigns one attempt of an async call to an edge, and its fence is the attempt's
-// fencing token.
+// In these tests, a grant assigns one attempt of an async call to an edge, the proxy that sends the request
+// to the function. The grant's fence is the attempt's fencing token. The edge reports the attempt's result,
+// and the queue acknowledges that with a code.
 func TestAsyncCallSucceeds(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
+	// The function has the default specification and one ready replica.
 	c.putFunction("fibonacci", nil, "fibonacci-0")
 	id := c.submitCall(client, "fibonacci")
+	// "a" identifies this start of the edge process, and 10 is how many attempts it accepts at once.
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	grant := edge.nextGrant()
 	if string(grant.GetId()) != string(id) || grant.GetReplica() != "fibonacci-0" || grant.GetTryNumber() != 1 ||
@@ -38,11 +44,13 @@ func TestAsyncCallSucceeds(t *testing.T) {
 		grant.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", grant)
 	}
+	// With a wait of 0, getCall returns the current state immediately.
 	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_RUNNING {
 		t.Fatalf("call %v", call)
 	}
 	edge.respond(grant, 200)
 	edge.expectAck(grant, wire.Code_CODE_OK)
+	// The last argument is the expected number of attempts.
 	if call := c.waitForFinalState(client, id, stateSucceeded, 1); call.GetLastStatus() != 200 || call.GetMaxTries() == 0 {
 		t.Fatalf("call %v", call)
 	}
@@ -87,6 +95,7 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	if retryGrant.GetTryNumber() != 2 || retryGrant.GetMaxTries() != 2 || retryGrant.GetFence() == grant.GetFence() {
 		t.Fatalf("grant %v", retryGrant)
 	}
+	// The attempt got no response, so it has no status.
 	edge.sendResult(retryGrant, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
 	edge.expectAck(retryGrant, wire.Code_CODE_OK)
 	if call := c.waitForFinalState(client, id, stateDead, 2); call.GetLastError() != "no answer" {
@@ -109,6 +118,7 @@ func TestNonRetryableStatusFailsPermanently(t *testing.T) {
 	}
 }
 
+// An edge releases a grant when it has not sent the request, for example because the replica is gone.
 func TestReleasedGrantIsRedeliveredWithoutCountingAttempt(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -157,6 +167,8 @@ func TestFunctionAndReplicaConcurrencyLimits(t *testing.T) {
 	}
 }
 
+// A function that responds with 202 reports the result later, in a callback. The call keeps its concurrency
+// slot until then.
 func TestCallbackAfterA202(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -172,6 +184,7 @@ func TestCallbackAfterA202(t *testing.T) {
 		t.Fatalf("call %v", call)
 	}
 	edge.expectNoGrant("a grant while the slot is kept", 100*time.Millisecond)
+	// Callbacks that report success (true), but for the wrong function or an unknown call.
 	if r := c.submit(client, callbackOp(id, "other", true), callbackOp(newID(), "f",
 		true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("results %v", r)
@@ -200,6 +213,7 @@ func TestCallbackBeforeThe202MakesTheResultStale(t *testing.T) {
 	if r := c.submit(client, callbackOp(id, "f", false))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("result %v", r)
 	}
+	// The callback has ended the attempt, so the queue tells the edge to cancel it (Withdraw).
 	if w := edge.nextMessage("withdraw").GetWithdraw(); w.GetFence() != grant.GetFence() {
 		t.Fatalf("withdraw %v", w)
 	}
@@ -231,6 +245,9 @@ func TestCallsOfDisconnectedEdgeAreRedelivered(t *testing.T) {
 	c.waitForFinalState(client, id, stateSucceeded, 2)
 }
 
+// A session is the queue's record of one edge process. An edge that connects under the same name with a new
+// incarnation ("b") has restarted, so the old session's attempts are retried without waiting for it to
+// expire.
 func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)

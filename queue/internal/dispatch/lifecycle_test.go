@@ -22,17 +22,23 @@ func (fx *fixture) respondBusy(s *session, att *attempt, status uint32, retryAft
 // unixMsAfter returns the simulated time d from now, in Unix milliseconds.
 func (fx *fixture) unixMsAfter(d time.Duration) int64 { return fx.now.Add(d).UnixMilli() }
 
+// In these tests, a call is granted when one of its attempts is assigned to an edge, the proxy that sends the
+// request to the function.
 func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// The numbers are the concurrency limits of the function and of each replica. The ready replicas follow.
 	fx.setFunction("f", 10, 10, "f-0")
+	// The edge can make 10 attempts at a time.
 	edge := fx.connectEdge("edge-0", 10)
 	delayed := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.unixMsAfter(90 * time.Second)})
 	immediate := fx.acceptCall("f")
 	fx.proposeUntilIdle()
+	// sendGrants returns the attempts that were assigned to the edge since it was last called.
 	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != immediate {
 		t.Fatalf("granted at once: %d calls", len(grants))
 	}
+	// Passing the edge keeps its session from expiring.
 	fx.advanceClock(89*time.Second, edge)
 	if grants := fx.sendGrants(edge); len(grants) != 0 {
 		t.Fatal("granted before its time")
@@ -46,6 +52,7 @@ func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	}
 }
 
+// A dead letter is a call that has failed permanently (fsm.Dead).
 func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -85,6 +92,7 @@ func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	}
 }
 
+// An edge releases a call when it gives the attempt back without having sent the request.
 func TestCallReleasedAfterExpiryBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -117,6 +125,7 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 			ID: fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Hour)}),
 		})
 	}
+	// The heap is compacted when it has more than about 1024 obsolete entries.
 	if n := fx.assigner.callExpiries.Len(); n > 2048 {
 		t.Fatalf("%d expiries of finished calls remain", n)
 	}
@@ -149,7 +158,7 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	if grants := fx.sendGrants(edge); len(grants) != 0 {
 		t.Fatal("granted while all replicas are blocked by Retry-After")
 	}
-	fx.setFunction("f", 10, 1, "f-0", "f-1") // an unchanged table entry must not unblock the replicas
+	fx.setFunction("f", 10, 1, "f-0", "f-1") // an update that changes nothing must not unblock the replicas
 	fx.proposeUntilIdle()
 	if nextTickAt := fx.assigner.nextTickTime(); len(fx.sendGrants(edge)) != 0 ||
 		nextTickAt.After(fx.now.Add(time.Second)) {
@@ -179,6 +188,7 @@ func TestRecreatedReplicaIsNotThrottled(t *testing.T) {
 	}
 }
 
+// To redrive a dead letter is to queue it again.
 func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -201,6 +211,7 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	}
 	fx.respond(edge, grants[0], 200)
 	fx.advanceClock(2*time.Hour, edge)
+	// The counters are balanced if every accepted or redriven call is counted as finished or unfinished.
 	if counters := fx.machine.CountersOf("f"); counters.Redriven != 1 || counters.Succeeded != 1 ||
 		!counters.IsBalanced() {
 		t.Fatalf("%+v", counters)

@@ -7,7 +7,8 @@ type Limits struct {
 	// FinishedCallRetention is how long succeeded and cancelled calls are retained. It is at least
 	// minFinishedCallRetention.
 	FinishedCallRetention time.Duration
-	// DeadLetterRetention is how long dead letters are retained. The default is 7 days.
+	// DeadLetterRetention is how long dead letters, the calls that have failed permanently, are retained. The
+	// default is 7 days.
 	DeadLetterRetention time.Duration
 	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
 	MaxFinishedCalls uint64
@@ -18,7 +19,8 @@ type Limits struct {
 	// OrphanedCallTimeout is how long the calls of a deleted function wait before they become dead letters. The default
 	// is 24 hours.
 	OrphanedCallTimeout time.Duration
-	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
+	// UploadIdleTimeout is how long an upload, a large call body that is sent in parts, is kept without a new
+	// part. The default is 60 seconds.
 	UploadIdleTimeout time.Duration
 	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
 	HousekeepingInterval time.Duration

@@ -13,13 +13,15 @@ import (
 // made by the edge that submitted the call and still has the payload in memory.
 // Dispatcher.CompleteReservation must be called exactly once for each Reservation.
 type Reservation struct {
+	// assigner is the leader's scheduling state in which the slot was reserved. Each leadership has a new
+	// one.
 	assigner *assigner
 	*pendingGrant
 }
 
-// Reserve reserves a slot for a call that can start immediately: its function has no due calls, no other
-// function is waiting for an edge, and both a replica and the edge with the given session have capacity.
-// Otherwise it returns nil.
+// Reserve reserves a slot for a call that can start immediately: no other call of its function is ready to
+// start, no other function is waiting for an edge, and both a replica and the edge with the given session
+// have capacity. Otherwise it returns nil.
 func (d *Dispatcher) Reserve(id raftcmd.ID, function string, sessionID uint64) *Reservation {
 	d.mu.Lock()
 	defer d.mu.Unlock()

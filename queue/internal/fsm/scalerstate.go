@@ -11,6 +11,8 @@ type scalerState struct {
 	overrides      map[string]Override
 }
 
+// applyScalerCommand applies c if it changes scalerState or sets the machine's clock back. handled is false
+// for all other commands.
 func applyScalerCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.RecordActivity:
@@ -26,6 +28,8 @@ func applyScalerCommand(a *applier, c raftcmd.Command) (r Result, handled bool) 
 	}
 }
 
+// loadScalerRecord restores one stored record, o, into m. handled is false if the record is not metadata, an
+// activity time or an override.
 func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
 	case BucketMeta:
@@ -35,6 +39,8 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 		}
 		return true, m.decodeMetadata(o.Value)
 	case BucketActivity:
+		// internFunction creates the function's state if necessary, so that the map shares its copy of the
+		// name.
 		m.lastActivityMs[m.internFunction(string(o.Key)).name], err = decodeTime(o.Value)
 		return true, err
 	case BucketOverride:

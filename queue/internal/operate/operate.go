@@ -34,7 +34,7 @@ func (f Failure) Error() string { return f.Err.Error() }
 // Unwrap returns the underlying error.
 func (f Failure) Unwrap() error { return f.Err }
 
-// ExitStatus returns the exit code for the process. It implements program.Failure.
+// ExitStatus returns the exit code for the process. It implements program.ExitStatusError.
 func (f Failure) ExitStatus() int { return f.Code }
 
 // usagef returns a formatted error with the exit code ExitUsage.

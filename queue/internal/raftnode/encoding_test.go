@@ -7,12 +7,14 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// Clusters are upgraded one node at a time, and an entry that a member cannot read would stop that member.
+// The encoding is the format version of log entries, and raftcmd.Version is the newest. Clusters are upgraded
+// one node at a time, and an entry that a member cannot read would stop that member.
 func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
 	n.peers = &peers{
 		node: n, admission: admission.Node{
+			// What "c", which is not a member yet, reported before this node restarted.
 			FormerPeers: map[string]admission.PeerRecord{"c": {EncodingVersion: raftcmd.Version}},
 		},
 	}
@@ -24,6 +26,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	reportEncoding := func(name string, encoding byte) {
+		// The first status is this node's own, and the second is the peer's.
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", EncodingVersion: encoding,
 		})

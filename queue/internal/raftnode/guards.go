@@ -59,6 +59,7 @@ func (n *Node) watchDisk() {
 			n.log.Warn("failed to check disk usage", "err", err)
 			continue
 		}
+		// The level rises as the disk fills up.
 		if n.disk.Level() < disk.LevelTransferLeadership || n.raft.State() != raft.Leader {
 			continue
 		}
@@ -141,7 +142,8 @@ func (n *Node) WriteStallDuration() time.Duration {
 	return 0
 }
 
-// VotingStatus reports whether this node takes part in elections, and returns the name of its admission state.
+// VotingStatus reports whether this node takes part in elections, and returns the name of its admission
+// state, which says how far its data directory has been verified (see admission.State).
 func (n *Node) VotingStatus() (isVoting bool, stateName string) {
 	_, isVoting = n.OwnMembership()
 	state := n.peers.admissionState()

@@ -12,6 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
+// Before a linearizable read, the leader checks with a majority that it still leads. A check that began
+// before the reader arrived does not prove that.
 func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error)
@@ -53,6 +55,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 		diskLock := &diskLocks[openedNodes.Add(1)-1]
 		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
 	})
+	// Wait until every node may vote.
 	c.waitForAdmission()
 	leaderIndex := c.waitForLeader()
 	leader, follower := c.nodes[leaderIndex], c.nodes[(leaderIndex+1)%3]
@@ -79,6 +82,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	diskLocks[leaderIndex].Lock()
 	resume := sync.OnceFunc(diskLocks[leaderIndex].Unlock)
 	defer resume()
+	// Proposing any command makes the leader write to its stalled disk.
 	wg.Go(func() { _, _, _ = leader.Propose(ctx, acceptCallCommands(1, nil)) })
 	// Each reader times out twice, which takes two election timeouts.
 	eventually(t, "timeouts or an election", func() bool {

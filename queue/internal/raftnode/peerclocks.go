@@ -72,7 +72,8 @@ func (c *peerClocks) get(name string) (sample clockSample, hasSample bool) {
 	return sample, hasSample
 }
 
-// hasJumped reports whether a peer that reports unixMs now has had its clock set since the last sample.
+// hasJumped reports whether a peer's clock was set since the last sample: unixMs, the time that it reports
+// now, differs from the extrapolated sample by more than clockTolerance.
 func (c *peerClocks) hasJumped(name string, unixMs int64) bool {
 	sample, hasSample := c.get(name)
 	return hasSample && !clocksAgree(sample.offset(time.UnixMilli(unixMs)), 0)
@@ -96,6 +97,7 @@ func (v clockVerdict) allowsLeader(name string) bool {
 // the last samples of the unreachable ones. A leader needs this only briefly: it is in contact with a
 // majority, so its next status requests will succeed.
 func (n *Node) compareClocks() clockVerdict {
+	// The replicated state's time, which is that of the latest log entry.
 	var stateUnixMs int64
 	n.View(func(m *fsm.Machine) { stateUnixMs = m.NowUnixMs() })
 	wallNow := n.config.Clock()

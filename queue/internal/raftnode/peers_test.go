@@ -11,6 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
+// runOnSignal calls its function at the start, after a signal, when the function asks for a retry, and
+// otherwise every membershipResyncInterval (1 s). Calls are at least 100 ms apart.
 func TestRunOnSignalSchedule(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -46,10 +48,14 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !cond(n) })
 		})
 	}
+	// A node uses the newest format of log entries only if every member has reported that it can read it, so
+	// the encoding shows which members the node knows of. So does TimeSinceContact, which is 0 for a
+	// non-member.
 	hasNewestEncoding := func(n *Node) bool { return n.CommonEncoding() == raftcmd.Version }
 	addAndRemoveMember := func() {
 		t.Helper()
 		unreachable := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}
+		// version is that of the membership on which the change is based.
 		c.changeMembership("addition", func(leader *Node, version uint64) error {
 			return leader.AddNonvoter(t.Context(), unreachable, version)
 		})
@@ -63,6 +69,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) == 0
 		})
 	}
+	// Admitted means that the node's data directory is verified and that it may vote.
 	waitForAllNodes("member", func(n *Node) bool { return n.peers.admissionState() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
 	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))

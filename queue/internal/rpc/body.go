@@ -17,6 +17,8 @@ import (
 // addPutPart adds the command that stores one part of an upload to the batch. The upload is either a file, or
 // the large body of a call that is submitted once all parts are stored.
 func (su *submission) addPutPart(p *wire.PutPart, opIndex int) {
+	// If the ID is malformed, parseID refuses this operation. Here and below, 1 is the number of operations
+	// to refuse, starting at opIndex.
 	id, ok := su.parseID(p.GetId(), opIndex, 1)
 	if !ok {
 		return

@@ -18,7 +18,8 @@ type quotaChecker struct {
 	quota           fsm.Usage            // for each function, and for all anonymous external callers together
 	addedByFunction map[string]fsm.Usage // by this batch so far, per function
 	totalUsage      fsm.Usage
-	// anonymousUsage is the usage of anonymous external callers, over all functions.
+	// anonymousUsage is the usage of anonymous external callers (those without an API key), over all
+	// functions. Packages fsm and raftcmd call these External.
 	anonymousUsage fsm.Usage
 }
 
@@ -37,6 +38,7 @@ func (su *submission) refuseOverQuota() {
 		checker.addedByFunction = map[string]fsm.Usage{}
 		keptCount, previousWasRefused := 0, false
 		for i, c := range su.commands {
+			// origins[i] tells which operations of the request command i came from.
 			if su.origins[i].reservation != nil && previousWasRefused {
 				// the command that would start the first attempt of the call that was just refused
 				su.releaseReservation(&su.origins[i])
@@ -125,13 +127,14 @@ func (a *quotaChecker) batchFitsAllLimits(commands []raftcmd.Command) bool {
 		}
 	}
 	strictest := anonymousLimit(a.quota)
+	// A call's idempotency key can take two entries, if another caller uses the same key.
 	return fits(a.totalUsage.Calls, commandCount, a.config.MaxUnfinishedCalls) &&
 		fits(a.totalUsage.Calls, commandCount, strictest.Calls) &&
 		fits(a.totalUsage.Bytes, bytes, strictest.Bytes) && fits(a.totalUsage.Keys, 2*commandCount, strictest.Keys)
 }
 
 // admitCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
-// admitted.
+// admitted. reason names the exceeded quota, and is 0 if the queue as a whole is full.
 func (a *quotaChecker) admitCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
 	limit := a.config.MaxUnfinishedCalls
 	isQueueFull := limit > 0 && a.totalUsage.Calls >= limit

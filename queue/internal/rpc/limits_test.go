@@ -16,9 +16,9 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	const freeBytes = 1000 // free disk space while the queue is empty
 	m := fsm.New()
 	raftIndex, usedBytes := uint64(0), int64(0)
-	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
+	tryAccept := func(function string, isAnonymous bool, size int) (reason wire.Reason, detail string) {
 		c := raftcmd.Accept{
-			ID: raftcmd.ID{byte(raftIndex + 1)}, Function: function, Payload: make([]byte, size), External: outside,
+			ID: raftcmd.ID{byte(raftIndex + 1)}, Function: function, Payload: make([]byte, size), External: isAnonymous,
 		}
 		checker := quotaChecker{
 			machine: m, config: &Config{SharePercent: 50}, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
@@ -80,16 +80,17 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	m := fsm.New()
 	raftIndex, usedBytes := uint64(0), int64(0)
 	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})
-	tryKeepResult := func(function string, outside bool, size int) string {
+	tryKeepResult := func(function string, isAnonymous bool, size int) string {
 		id := raftcmd.ID{byte(raftIndex + 1)}
 		raftIndex += 3
 		m.Apply(raftIndex, raftcmd.Batch{Commands: []raftcmd.Command{
 			raftcmd.Accept{
-				ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{ResponseRetentionMs: 1000},
+				ID: id, Function: function, External: isAnonymous, AcceptOptions: raftcmd.AcceptOptions{ResponseRetentionMs: 1000},
 			},
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
+		// The quota is 50 percent.
 		if detail := CheckResultQuota(m, 50, freeBytes-usedBytes, call, uint64(size)); detail != "" {
 			return detail
 		}
@@ -118,6 +119,8 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 			t.Errorf("%d bytes of %s, outside %v: %q, want %q", tc.size, tc.function, tc.isAnonymous, detail, tc.wantDetail)
 		}
 	}
+	// 100 percent means no quota. The next argument is the free disk space, and the last is the response's
+	// size.
 	if detail := CheckResultQuota(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(detail, "disk") {
 		t.Errorf("with a full disk: %q", detail)
 	}
@@ -128,7 +131,7 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	if totalUsage := m.TotalUsage(); totalUsage.Bytes != 525 || totalUsage.ResponseBytes != 525 {
 		t.Errorf("all calls hold %+v", totalUsage)
 	}
-	// Forget is the garbage collection command.
+	// Garbage collection after the retention of 1000 ms drops the results.
 	m.Apply(raftIndex+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.CollectGarbage{}}})
 	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 ||
 		m.UsageOf("video").ResponseBytes != 0 {

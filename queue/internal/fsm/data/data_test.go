@@ -17,11 +17,12 @@ import (
 )
 
 const (
+	// The tables of key-value pairs and of files.
 	setsTable  = wire.DataTable_DATA_TABLE_SETS
 	filesTable = wire.DataTable_DATA_TABLE_FILES
 )
 
-// fixture is a state machine with the data kind and an in-memory store.
+// fixture is an fsm.Machine with this package's Kind (a pluggable state machine) and an in-memory store.
 type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine
@@ -75,6 +76,7 @@ func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
 // download is in progress.
 func (fx *fixture) removeExpired() {
 	fx.t.Helper()
+	// Expire limits the work of one command, so several may be needed.
 	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).HasMore {
 	}
 	for _, seq := range slices.Collect(fx.state().DeletedFileSeqs) {
@@ -111,7 +113,9 @@ func (fx *fixture) restart() {
 
 // readValue returns the content and the metadata of the value with the given ID.
 func (fx *fixture) readValue(id string) (content string, it Item) {
+	// "" is the namespace.
 	it, _ = fx.state().Get(setsTable, Key("", id), fx.nowMs)
+	// Seq is the key of the stored content. Empty and numeric values have none.
 	if it.Seq == 0 {
 		return it.Inline, it
 	}
@@ -126,6 +130,7 @@ func (fx *fixture) wantCode(description string, got fsm.Result, code fsm.Code) f
 	return got
 }
 
+// putWrite returns a write that stores body under id. An expiresAtMs of 0 means that it never expires.
 func putWrite(t wire.DataTable, id string, body []byte, expiresAtMs int64) *wire.DataWrite {
 	return &wire.DataWrite{Table: t, Id: id, EndUnixMs: expiresAtMs, Change: &wire.DataWrite_Body{Body: body}}
 }
@@ -142,7 +147,8 @@ type modelValue struct {
 	expiresAtMs int64
 }
 
-// applyWrite returns the expected value after w, and the expected result code.
+// applyWrite returns the expected value after w, and the expected result code. If w stores a value, its etag
+// is the placeholder 1, which the caller multiplies by the ETag that the machine has issued.
 func (m modelValue) applyWrite(w *wire.DataWrite) (modelValue, fsm.Code) {
 	if w.GetIfMatch() != nil && (m.etag == 0 || w.GetIfMatch().GetTags()[0] != m.etag) ||
 		w.GetIfNoneMatch() != nil && m.etag != 0 {
@@ -241,6 +247,7 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	first := fx.wantCode("first write", increment("a", "1"), fsm.OK)
 	fx.wantCode("another key", increment("b", "1"), fsm.OK)
 	fx.restart()
+	// The Detail of an increment is the counter's new value.
 	if duplicate := increment("a", "1"); !duplicate.IsDuplicate || duplicate.Detail != "1" ||
 		duplicate.IssuedID != first.IssuedID {
 		t.Errorf("duplicate: %+v, original: %+v", duplicate, first)
@@ -261,6 +268,7 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 func TestStorageQuota(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// Each item counts as at least minChargedBytes against the quota.
 	fx.maxBytes = 3 * minChargedBytes
 	fx.wantCode("one byte", fx.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
 	fx.wantCode("the rest of the quota",
@@ -280,6 +288,7 @@ func TestStorageQuota(t *testing.T) {
 func TestFileUploadIsAtomic(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// The arguments of putPart are the upload's ID, the part's number and its size.
 	fx.wantCode("a part without a first one", fx.putPart("u", 1, 1), fsm.Conflict)
 	fx.wantCode("the first part", fx.putPart("u", 0, wire.PartSize), fsm.OK)
 	fx.wantCode("the first part again", fx.putPart("u", 0, wire.PartSize), fsm.OK)
@@ -288,6 +297,7 @@ func TestFileUploadIsAtomic(t *testing.T) {
 	fx.wantCode("the last part", fx.putPart("u", 1, 7), fsm.OK)
 	fx.wantCode("a part after the last", fx.putPart("u", 2, 7), fsm.Conflict)
 	fx.wantCode("completing with the wrong size", fx.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
+	// The namespace, the prefix and the ID to start after are all empty.
 	for id := range fx.state().List(filesTable, "", "", "", fx.nowMs) {
 		t.Errorf("%s is listed before its upload is complete", id)
 	}
@@ -310,6 +320,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	for _, namespace := range []string{"", "a", "ab"} {
+		// "b1" never expires, "outdated" expires now, and the others expire later, in this order.
 		for expiryMultiplier, id := range []string{"b1", "outdated", "a", "b2", "c"} {
 			w := putWrite(setsTable, id, nil, int64(expiryMultiplier)*fx.nowMs)
 			w.Namespace = namespace
@@ -330,6 +341,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 			}
 		}
 	}
+	// The fields are table, namespace, ID, size and expiry time.
 	want := []ExpiringItem{
 		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000},
 		{setsTable, "", "b2", 0, 3000},

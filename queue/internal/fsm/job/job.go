@@ -26,7 +26,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// VersionIdempotencyKeys is the first command version in which schedules may have an idempotency key.
+// VersionIdempotencyKeys is the first version of this package's commands (see fsm.Kind.Version) in which
+// schedules may have an idempotency key.
 const VersionIdempotencyKeys = 2
 
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
@@ -172,10 +173,13 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 			}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
 		copy(accept.Caller[:], c.GetCaller())
+		// The result is nil if the key is now stored. Otherwise it reports a duplicate, a conflict or the key
+		// limit.
 		if keyResult := e.ClaimKey(accept); keyResult != nil {
 			return *keyResult
 		}
 	}
+	// The request is not kept in memory. RequestSeq is the sequence number under which it is stored.
 	run := &wire.JobRun{
 		Id: c.GetId(), Job: c.GetJob(), RequestSeq: e.PutPayload(c.GetRequest()),
 		State: wire.JobRunState_JOB_RUN_STATE_QUEUED, Place: s.nextRunPosition(e),
@@ -360,6 +364,8 @@ func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
 	return fsm.Result{}
 }
 
+// isFinished reports whether run has succeeded, failed or been cancelled. These are the last three states of
+// the enum.
 func isFinished(run *wire.JobRun) bool {
 	return run.GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED
 }

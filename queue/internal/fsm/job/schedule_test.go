@@ -12,12 +12,14 @@ import (
 )
 
 // Policies for a schedule that is due while its previous run is unfinished: reject the new run, or cancel the
-// previous one.
+// previous one. The default policy, 0, lets the runs overlap.
 const (
 	forbid  = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	replace = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
 )
 
+// newSchedules returns a schedule of the job "daisy" for each number. testID puts the number into the last
+// byte of the ID.
 func newSchedules(ids ...int) (schedules []*wire.JobSchedule) {
 	for _, n := range ids {
 		schedules = append(schedules, &wire.JobSchedule{Id: testID(n), Job: "daisy", Schedule: []byte(`{}`)})
@@ -30,7 +32,8 @@ func putChange(ids ...int) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: newSchedules(ids...)}}}
 }
 
-// putWithKeyChange returns a change that puts schedules with an idempotency key.
+// putWithKeyChange returns a change that puts schedules with an idempotency key. replacedID, if not nil,
+// names the schedule whose last due time they inherit.
 func putWithKeyChange(key byte, callerKind wire.CallerKind, replacedID []byte, ids ...int) *wire.JobChange {
 	schedules := newSchedules(ids...)
 	for _, sched := range schedules {
@@ -39,7 +42,8 @@ func putWithKeyChange(key byte, callerKind wire.CallerKind, replacedID []byte, i
 	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: schedules}}}
 }
 
-// configureChange returns a change that sets the schedules that come from the job configuration.
+// configureChange returns a change that sets the schedules that come from the job configuration. epoch is the
+// leadership term of the scaler that sends it.
 func configureChange(epoch uint64, ids ...int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}},
@@ -81,6 +85,7 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 		{"the other schedule has its own due times", fireChange(2, 12, 6, now+60, 0), fsm.OK, "2 0 0"},
 		{"policy Allow lets runs overlap", fireChange(1, 13, 6, now+120, 0), fsm.OK, "3 0 0"},
 		{"policy Forbid while the previous run is queued", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "3 0 0"},
+		// The arguments are the run's number and the epoch.
 		{"the previous run begins", beginChange(13, 6), fsm.OK, "2 1 0"},
 		{"policy Forbid while the previous run is active", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "2 1 0"},
 		{"the previous run ends", reportChange(13, 6, succeeded), fsm.OK, "2 0 1"},
@@ -107,6 +112,8 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 
 func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	fx := newFixture(t)
+	// formatSchedules formats each schedule as number:position@last due time. The position (Place) gives the
+	// order of creation, and the time is relative to the fixture's start, 1e12.
 	formatSchedules := func() string {
 		var formatted []string
 		for _, sched := range fx.state().Schedules() {

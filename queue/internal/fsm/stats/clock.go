@@ -5,16 +5,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// RewindClock implements fsm.ClockRewinder. It clamps stored times that are now in the future to the new
-// time, so that new reports are counted again. Totals of time buckets that now lie in the future are kept,
-// and become visible when their time comes.
+// RewindClock implements fsm.ClockRewinder. It is called after the state machine's clock was set back, and
+// ignores its second argument, the previous time. It clamps stored times that are now in the future to the
+// new time, so that the scaler's new reports are counted again. Totals of time buckets that now lie in the
+// future are kept, and become visible when their time comes.
 func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	if s.IsEmpty() {
 		return
 	}
+	// dirty collects the changed records, which flushDirty stores.
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
 	defer s.flushDirty(e)
 	now := e.NowUnixMs()
+	// Statistics are kept at several time resolutions, one for each Range.
 	for resolution := range numRanges {
 		s.meta.KeptFrom[resolution] = min(s.meta.KeptFrom[resolution], now) // the retention cutoff
 	}

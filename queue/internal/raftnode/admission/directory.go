@@ -35,7 +35,12 @@ type Directory struct {
 	OtherMemberCount int  // number of other members in the settings
 }
 
-// InitialState returns the state in which the node starts, or an error if it must not start.
+// InitialState returns the admission state in which the node starts, or an error if it must not start.
+//
+// An ordinary restart begins as Unconfirmed: the node does not vote until a majority of voters confirms that
+// its log reaches as far as they remember. A single node is such a majority by itself. The other states are
+// for a directory that is empty (Empty, AwaitingAdd) or that the leader has yet to fill (Refilling,
+// NewlyAdded).
 func (d Directory) InitialState() (State, error) {
 	identity := d.Identity
 	switch {

@@ -40,7 +40,8 @@ func (p *Pacer) DelayedMessages() (heartbeat, repeat bool) {
 	return p.readerArrived != nil, p.logChanged != nil
 }
 
-// BeginRead lets heartbeats go out without delay until done is called.
+// BeginRead lets heartbeats go out without delay until done is called. A linearizable read calls it, because
+// it must wait until a majority has confirmed the leadership by responding.
 func (p *Pacer) BeginRead() (done func()) { return p.suspendDelays(&p.pendingReads, &p.readerArrived) }
 
 // BeginTransfer keeps delayRepeat from blocking during a leadership transfer, until done is called.

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// newSalt returns a random salt, which tells a segment's records from leftovers in a reused file. Each record
-// carries the first four bytes. They are never all zero, so that unwritten space cannot match them.
+// newSalt returns a random salt for a segment, one file of the write-ahead log. Files are reused, and the
+// salt distinguishes the segment's records from older ones left in the file. Each record carries the salt's
+// first four bytes. They are never all zero, so that unwritten space cannot match them.
 func newSalt() (salt [8]byte, err error) {
 	if _, err := rand.Read(salt[:]); err != nil {
 		return salt, fmt.Errorf("making a salt: %w", err)
