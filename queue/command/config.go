@@ -10,7 +10,8 @@ const envPrefix = "QUEUE_"
 
 // Config is the configuration of a queue node, which is read from environment variables.
 type Config struct {
-	Log     settings.Log
+	Log settings.Log
+	// Node holds the node's name, its data directory and the members of its cluster.
 	Node    app.Node
 	Listen  app.Listen
 	Keep    app.Retention // how long finished calls and dead letters are kept

@@ -17,13 +17,15 @@ import (
 // operatorConfig is the subset of a node's settings that the operator subcommands need to locate the node.
 // Its other settings may be invalid or missing.
 type operatorConfig struct {
-	Name          string      `env:"NAME"`
-	DataDir       string      `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY"`
-	Members       app.Members `env:"MEMBERS"`
-	SecretsDir    string      `env:"SECRETS_DIR"`
-	APIAddress    string      `env:"API_ADDRESS" envDefault:":3263"`
-	RaftAddress   string      `env:"RAFT_ADDRESS" envDefault:":3262"`
-	RoutesAddress string      `env:"ROUTES_ADDRESS" envDefault:":6222"`
+	Name string `env:"NAME"`
+	// The alias tag lists other environment variables that are accepted for this setting.
+	DataDir     string      `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY"`
+	Members     app.Members `env:"MEMBERS"`
+	SecretsDir  string      `env:"SECRETS_DIR"`
+	APIAddress  string      `env:"API_ADDRESS" envDefault:":3263"`
+	RaftAddress string      `env:"RAFT_ADDRESS" envDefault:":3262"`
+	// RoutesAddress is where the nodes' embedded NATS servers connect to each other.
+	RoutesAddress string `env:"ROUTES_ADDRESS" envDefault:":6222"`
 }
 
 // runOperatorCommand runs the cluster administration subcommand named by args[0].

@@ -44,7 +44,8 @@ const (
 	maxStreamsPerClient = 1024
 )
 
-// Member holds the name of a node and the addresses (host:port) at which other nodes reach it.
+// Member holds the name of a node and the addresses (host:port) at which other nodes reach it. RoutesAddress
+// is for NATS routes, the connections between the nodes' bus servers.
 type Member struct {
 	Name, RaftAddress, APIAddress, RoutesAddress string
 }
@@ -80,7 +81,7 @@ type App struct {
 	busClient     *nc.Bus
 	functionTable *table.Table
 	nameResolver  *naming.Resolver   // maps function names to the names under which calls are stored
-	tableFollower *table.Follower    // keeps functionTable in sync with the leading scaler
+	tableFollower *table.Follower    // copies functionTable from the leader of the scalers, which publishes it
 	clusterClient *rpc.ClusterClient // makes RPCs to the leading scaler and the other queue nodes
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
@@ -113,6 +114,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		return nil, err
 	}
 	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceUnset: notify.NewSignal()}
+	// Leader returns the latest summary of the function table that the leading scaler has announced.
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {
 		return nil, err
@@ -148,6 +150,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Dir:     c.DataDir,
 		LogKind: c.LogStore, Log: a.log,
 		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, DiskLimits: c.diskLimits(),
+		// Rejoin names the cluster that may refill this node's empty data directory.
 		RejoinClusterID: c.Rejoin,
 	})
 	if err != nil {
@@ -161,6 +164,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		NodeName: c.Name, Raft: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
 		Bus: a.busClient, Limits: limits,
 		LeaderRedirect: adapter.leaderHint, Logger: a.log,
+		// This returns the reason why a function's response may not be stored, or "" if it may.
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
 		},
@@ -171,8 +175,12 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		MaxUnfinishedCalls: c.MaxUnfinished, SharePercent: c.SharePercent,
 		MaxIdempotencyKeys: c.MaxKeys,
 		MaxUploadBytes:     c.MaxUploadBytes, MaxStatsBytes: c.StatsBytes,
+		// Workers are clients that connect to an edge (the reverse proxy) to serve a function. These two
+		// settings limit for how long, and how many, function names are kept after their last worker has
+		// disconnected.
 		WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
+		// Data limits the values and files that users store through the /data API.
 		Data: dataapi.Limits{
 			MaxBytes: c.StoreBytes, MaxIdempotencyKeys: c.MaxKeys, UploadIdleTimeout: c.UploadIdle,
 		},
@@ -180,6 +188,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
 	})
+	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
 		Name: c.Name, Node: adapter, Cluster: adapter, Peers: a.clusterClient, NotLeader: service.NotLeader,
@@ -323,6 +332,7 @@ func (a *App) Run(ctx context.Context) error {
 		a.log.Warn("leadership transfer failed", "err", err)
 	}
 	cancel()
+	// End the long-lived streams of edges and scalers, which would keep the API server from stopping.
 	a.dispatcher.Drain()
 	a.rpcServer.Drain()
 	servingErr := apiTasks.stop()

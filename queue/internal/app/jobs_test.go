@@ -16,6 +16,8 @@ import (
 // namespace it is treated as an external caller.
 func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	c := newCluster(t, 1)
+	// Clients authenticate with a role: the "scaler" configures and starts jobs, and the "edge" (the reverse
+	// proxy) forwards the requests of callers.
 	address, _ := c.waitForLeader().Addr()
 	clientAs := func(role string) wireconnect.JobServiceClient {
 		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(),
@@ -30,7 +32,7 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 		}
 		return resp.Msg.GetResults()[0]
 	}
-	// NamespacesApart isolates the namespaces from each other.
+	// Epoch is the scaler's leadership term. NamespacesApart isolates the namespaces from each other.
 	setup := &wire.JobConfigure{Epoch: 1, NamespacesApart: true}
 	for name, visibility := range map[string]job.Visibility{"private": job.Private, "public": job.Public} {
 		configuration, err := json.Marshal(job.Configuration{Image: "i", Visibility: visibility})
@@ -134,6 +136,8 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 		}}})
 	}
 	var receivedRunIDs [][]byte
+	// Each element describes one response: how many runs it lists, and how many of them include their
+	// request. The ninth request reaches the size limit.
 	for _, want := range []struct{ runs, requests int }{{9, 9}, {runCount, 3}, {runCount, 0}} {
 		// Queued limits the runs per job, and Read names the runs whose requests the scaler already has.
 		resp, err := clientAs("scaler").Work(t.Context(),

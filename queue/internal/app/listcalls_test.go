@@ -38,6 +38,7 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		}
 		return callIDs
 	}
+	// The API calls the state of a delayed call "waiting".
 	const queued, waiting = wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING
 	for _, tc := range []struct {
 		name string
@@ -82,6 +83,7 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		t.Errorf("left is %x", remainingIDs)
 	}
 	for _, id := range ids {
+		// The call must have ended with 0 attempts.
 		c.waitForFinalState(client, id, stateCancelled, 0)
 	}
 	for _, r := range []*wire.CancelCallsRequest{{}, {Function: "other", State: wire.CallState_CALL_STATE_RUNNING}} {

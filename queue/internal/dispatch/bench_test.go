@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// BenchmarkNewLeaderWithAMillionCalls measures building an assigner when a million calls are queued.
+// BenchmarkNewLeaderWithAMillionCalls measures building an assigner, the leader's in-memory scheduler, when a
+// million calls are queued.
 func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	m := fsm.New()
 	for i := range 1000 {
@@ -23,17 +24,21 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
+		// The function table is empty, and true marks it as fully loaded.
 		newAssigner(m, time.Now(), func(string) (Function, bool) { return Function{}, false }, true, Limits{})
 	}
 }
 
 // BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network.
+// A grant permits an edge (the reverse proxy) to deliver the call to a replica.
 func BenchmarkCallLifecycle(b *testing.B) {
 	fx := newFixture(b)
+	// The function, its one replica "f-0" and the edge each allow 1000 concurrent calls.
 	fx.setFunction("f", 1000, 1000, "f-0")
 	edge := fx.connectEdge("edge-0", 1000)
 	b.ReportAllocs()
 	for b.Loop() {
+		// proposeUntilIdle commits the assigner's pending commands: first the call's grant, then its result.
 		fx.acceptCall("f")
 		fx.proposeUntilIdle()
 		for _, grant := range fx.sendGrants(edge) {

@@ -12,8 +12,9 @@ type callExpiry struct {
 	atMs int64
 	id   raftcmd.ID
 
-	// The remaining fields are needed to extend the expiry by the time for which the function was paused.
-	// storedExpiryMs is the call's original expiry, and atMs includes the extension so far.
+	// An operator can pause a function, and its calls do not age meanwhile. The remaining fields are needed
+	// to extend the expiry by that time. storedExpiryMs is the call's original expiry, and atMs includes the
+	// extension so far.
 	function                     string
 	enqueuedAtMs, storedExpiryMs int64
 }
@@ -21,6 +22,7 @@ type callExpiry struct {
 // trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
 // refuses to expire a running call, so such a call is checked again when it returns to the queue.
 func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
+	// 0 means that the call has no maximum age.
 	if c.ExpireUnixMs == 0 {
 		return
 	}
@@ -32,6 +34,8 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 		return
 	}
 	isPending := c.State == fsm.Queued || c.State == fsm.Delayed
+	// A tracked call is pushed again only if it is back in the queue past its expiry, because its heap entry
+	// may have been consumed while it was running.
 	if _, tracked := a.expiryTrackedCalls[c.ID]; tracked && !(isPending && c.ExpireUnixMs < now.UnixMilli()) {
 		return
 	}

@@ -40,6 +40,7 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 		finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first},
 		finishWithResponse(third, 5),
 	}
+	// The quota of 15 bytes applies to the sum of the retained responses, so only the second exceeds it.
 	d.omitResponsesOverQuota(commands)
 	for i, wantRetained := range map[int]bool{0: true, 1: false, 3: true} {
 		finish := commands[i].(raftcmd.Finish)
@@ -52,6 +53,7 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 			}
 			continue
 		}
+		// StoredAnswer is the stored form of a response. Omitted holds the reason why its body was not kept.
 		var stored wire.StoredAnswer
 		if err := proto.Unmarshal(finish.Response, &stored); err != nil || stored.GetStatus() != 203 ||
 			stored.GetOmitted() != "over quota" {

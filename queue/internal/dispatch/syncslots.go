@@ -20,9 +20,12 @@ const (
 // processes with that name. If both are empty, the pool belongs to the whole function.
 type poolKey struct{ replica, instance string }
 
-// syncSlots tracks how many concurrent sync calls each edge may make to functions that have a concurrency
-// limit. This state is not replicated. Instead, each edge reports the slots that it holds to a new leader,
-// which grants none until every edge has reported or lost its session.
+// syncSlots tracks how many concurrent sync calls (requests whose caller waits for the response) each edge
+// may make to functions that have a concurrency limit. An edge is a reverse proxy instance, and its session
+// is its registration with the queue, which expires unless it is renewed.
+//
+// This state is not replicated. Instead, each edge reports the slots that it holds to a new leader, which
+// grants none until every edge has reported or lost its session.
 type syncSlots struct {
 	poolsByFunction    map[string]map[poolKey]*slots.Pool
 	poolCount          int
@@ -160,12 +163,15 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		return
 	}
 	a.syncSlots.version++
+	// A SlotOrder is a slot assignment: it tells an edge its new number of slots (Given) in each listed pool.
 	assignmentsBySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
 		pools := a.syncSlots.poolsByFunction[name]
 		if len(pools) == 0 {
 			continue
 		}
+		// Edges report a function under its name in the function table, which may differ from the name under
+		// which its calls are stored.
 		f, isInTable := a.lookupByTableName(name)
 		if !isInTable || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots

@@ -10,11 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// setSyncLimits sets the concurrency limits for sync calls of a function and of each of its replicas.
+// setSyncLimits sets the concurrency limits for sync calls (requests whose caller waits for the response) of
+// a function and of each of its replicas. 0 means no limit.
 func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	s := specWithRetries(nil)
 	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = functionLimit, replicaLimit
 	fx.functions[name] = Function{Name: name, Spec: s}
+	// The assigner is the leader's scheduler. true means that the function is in the function table.
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
@@ -23,6 +25,7 @@ func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	p := &wire.Slots{Replica: replica, Held: held, Wanted: wanted}
 	if replica != "" {
+		// Instance tells apart successive processes with the same replica name.
 		p.Instance = "incarnation-1"
 	}
 	return p
@@ -61,8 +64,10 @@ func (fx *fixture) wantSlotGrants(s *session, want string) (version uint64) {
 func TestSyncSlotsFollowConfiguredLimits(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// 10 is the edge's capacity for async calls, which plays no part in these tests.
 	edge := fx.connectEdge("edge-0", 10)
 	fx.takeSlotGrants(edge)
+	// DeliverUp is the envelope for messages from an edge to the queue.
 	fx.assigner.handleMessage(edge, &wire.DeliverUp{
 		Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))},
 	}, fx.now)
@@ -117,6 +122,7 @@ func TestNewLeaderGrantsSyncSlotsAfterAllEdgesReport(t *testing.T) {
 	}
 	slices.Sort(ids)
 	edgeA, edgeB := fx.assigner.sessions[ids[0]], fx.assigner.sessions[ids[1]]
+	// Two edges reconnect to the new leader, "queue-1". Hello, an edge's first message, reports its slots.
 	fx.assigner.attachStream(edgeA, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 0, 4))}, "queue-1", fx.now)
 	fx.takeSlotGrants(edgeA)
 	fx.assigner.handleSlotReport(edgeA, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
@@ -126,6 +132,7 @@ func TestNewLeaderGrantsSyncSlotsAfterAllEdgesReport(t *testing.T) {
 		t.Fatalf("edge-2 has not reported yet, but edge-1 was granted %q", got)
 	}
 	fx.wantSlotGrants(edgeA, "")
+	// Only the sessions of edgeA and edgeB are renewed, so the third expires.
 	fx.advanceClock(wire.EdgeSessionTTL, edgeA, edgeB)
 	fx.wantSlotGrants(edgeA, "f/f-0:1 ")
 }

@@ -10,9 +10,9 @@ import (
 // replicated state, so every leader sees the same figures.
 type Usage struct {
 	Calls uint64 // unfinished calls
-	Bytes uint64 // size of the requests of unfinished calls and dead letters, plus ResponseBytes
+	Bytes uint64 // request bytes of unfinished and permanently failed calls, plus ResponseBytes
 	Keys  uint64 // stored idempotency keys
-	// ResponseBytes is the total size of retained responses.
+	// ResponseBytes is the total size of the function responses that are retained for callers to fetch.
 	ResponseBytes uint64
 }
 
@@ -30,8 +30,8 @@ func (m *Machine) UsageOf(function string) Usage {
 	return Usage{}
 }
 
-// updateUsage applies update to each Usage that a call or key of function f counts against. f is nil if the
-// function is unknown.
+// updateUsage applies update to each Usage that a call or idempotency key of function f counts against. f is
+// nil if the function is unknown. isExternal is true for an external caller without an API key.
 func (m *Machine) updateUsage(f *function, isExternal bool, update func(*Usage)) {
 	update(&m.totalUsage)
 	if f != nil {
@@ -91,6 +91,8 @@ func (m *Machine) subtractResponseUsage(c *call) {
 // sequence number.
 func (m *Machine) LoadResponseSizes(payloadSize func(seq uint64) (uint64, error)) error {
 	var callsWithResponse []*call
+	// The backlog holds only queued calls, which have no response. extras holds the fields that few calls
+	// need, and responseSeq is 0 if no response is retained.
 	for _, c := range m.callsOutsideBacklog {
 		if c.extras != nil && c.extras.responseSeq != 0 {
 			callsWithResponse = append(callsWithResponse, c)

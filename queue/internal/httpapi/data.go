@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/data"
 )
 
-// summarizeData serves GET /data, which reports the number and size of the stored values and files.
+// summarizeData serves GET /data, which reports the number and size of the values and files that users have
+// stored in the queue through the data API.
 func (r request) summarizeData(ctx context.Context) (any, error) {
 	var summary data.Summary
 	err := r.ReadState(ctx, func(m *fsm.Machine) { summary = r.DataSummary(m) })

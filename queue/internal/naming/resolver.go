@@ -32,8 +32,9 @@ type Resolver struct {
 	workloadsByTableName map[string]string // name.namespace by function name, because a deletion record omits it
 }
 
-// NewResolver returns a Resolver for a function table. digest returns the leading scaler's recent summary of
-// the table, which names the watched namespaces, or nil.
+// NewResolver returns a Resolver for a function table, the list of deployed functions that the leader of the
+// scalers publishes. digest returns that scaler's recent summary of the table, or nil. The summary names the
+// Kubernetes namespaces that the scaler watches for functions.
 func NewResolver(t *table.Table, digest func() *wire.TableDigest) *Resolver {
 	return &Resolver{table: t, latestTableDigest: digest, workloadsByTableName: map[string]string{}}
 }
@@ -110,6 +111,7 @@ func (r *Resolver) ApplyTableChange(record *wire.FunctionRecord) []string {
 	if currentWorkload == "" {
 		delete(r.workloadsByTableName, name)
 	} else {
+		// OwnNamespace is the namespace of SlimFaas itself, not that of the workload.
 		ownNamespace := record.GetOwnNamespace()
 		r.installNamespace.Store(&ownNamespace)
 		r.workloadsByTableName[name] = currentWorkload
@@ -147,6 +149,7 @@ func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 	if found != nil {
 		return found, true
 	}
+	// The name may belong to a function that is not a Kubernetes workload.
 	e, ok := r.table.Get(storedName)
 	if !ok || e.Record.GetWorkload() != "" {
 		return nil, false
@@ -177,6 +180,7 @@ func (r *Resolver) PublicName(storedName string) string {
 	case w.namespace != "" && !r.isNameInUse(w.qualified()):
 		return w.qualified()
 	default:
+		// The usual forms are taken or would mislead, so use name@namespace.
 		return w.name + namespaceSeparator + w.namespace
 	}
 }
@@ -237,6 +241,7 @@ func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	}
 	watched := r.watchedNamespaces()
 	_, found := r.Lookup(storedName)
+	// A function that is served by workers (clients that connect to an edge) is not a Kubernetes workload.
 	if found || watched == nil || fsm.StateOf[*worker.State](m).HasFunction(storedName) {
 		return false
 	}

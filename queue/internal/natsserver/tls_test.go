@@ -51,9 +51,11 @@ func (l *logBuffer) String() string {
 
 func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	t.Parallel()
+	// keys holds a NATS key pair for each client role.
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	memberNames := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
 	clientNames := tlsconf.Names("edge", "scaler")
+	// Routes are the connections between NATS servers.
 	routesAddresses := testkit.FreeAddresses(t, 5)
 	var log logBuffer
 	startNode := func(i int, name string, files *tlsconf.Files) *Server {
@@ -88,6 +90,8 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 			t.Errorf("unauthorized node connected to %v", got)
 		}
 	}
+	// nats-server warns "DO NOT USE IN PRODUCTION" when its built-in verification of routes is off. Our TLS
+	// configuration verifies the peers itself, so that warning must be filtered out.
 	if strings.Contains(log.String(), "DO NOT USE") {
 		t.Error("the server's warning about its own verification was logged")
 	}

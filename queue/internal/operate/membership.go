@@ -74,6 +74,8 @@ func (inv *invocation) addMembers(
 ) error {
 	voterCountChecked := false
 	for _, m := range newMembers {
+		// retryOnLeader repeats its callback until it returns true (done) or fails permanently. leaderInfo is
+		// the leader's status, which includes the membership.
 		membershipReported := false
 		err := client.retryOnLeader(ctx, func(
 			ctx context.Context, leader wireconnect.AdminServiceClient, leaderInfo *wire.NodeResponse, _ []nodeStatus,
@@ -188,6 +190,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 			case findMember(leaderInfo, name) == nil:
 				inv.printLine("%s is no member", name)
 				return true, nil
+			// GetNode is the name of the responding node, which here is the leader.
 			case leaderInfo.GetCluster().GetNode() == name:
 				successor, err := chooseSuccessor(leaderInfo, statuses, names)
 				if err != nil {
@@ -197,6 +200,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 				_, err = leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: successor}))
 				return false, err
 			}
+			// Force (--force) removes the member even if the remaining voters do not respond.
 			removalRequested = true
 			_, err := leader.RemoveMember(ctx, newRequest(client, &wire.RemoveMemberRequest{
 				Name: name, ConfigurationVersion: leaderInfo.GetConfigurationVersion(), Force: inv.force,

@@ -22,8 +22,9 @@ const (
 	clientIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would cost CPU at both ends
 )
 
-// ClusterClient makes this node's outgoing RPCs, to the leading scaler and to the other queue nodes. It
-// fetches the function table, relays the log output of replicas and job runs, and asks other nodes for the
+// ClusterClient makes this node's outgoing RPCs, to the other queue nodes and to the leading scaler (the
+// elected leader of the processes that start and stop replicas). It fetches the function table, which lists
+// the deployed functions, relays the log output of replicas and job runs, and asks other nodes for the Raft
 // membership.
 type ClusterClient struct {
 	client *http.Client
@@ -67,7 +68,8 @@ func NewClusterClient(
 func (p *ClusterClient) Close() { p.client.CloseIdleConnections() }
 
 // PullTable yields the pages of the function table from the leading scaler or, if that is unknown or failed
-// the last time, from another queue node.
+// the last time, from another queue node. sinceVersion is the version of the table that the caller already
+// has.
 func (p *ClusterClient) PullTable(
 	ctx context.Context, sinceVersion *wire.Version,
 ) iter.Seq2[*wire.PullResponse, error] {

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fixture is a state machine with only the job kind, and an in-memory store.
+// fixture is a state machine with an in-memory store. Jobs are its only kind (pluggable state machine).
 type fixture struct {
 	t          *testing.T
 	machine    *fsm.Machine
@@ -132,6 +132,8 @@ func TestRunLifecycle(t *testing.T) {
 	if duplicate := fx.apply(submitChange(1))[0]; !duplicate.IsDuplicate {
 		t.Errorf("a repeated submit is %+v", duplicate)
 	}
+	// Cancelling a finished run deletes it. The store keeps runs 2 and 3, their payloads, and bookkeeping
+	// records.
 	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK ||
 		results[1].Code != fsm.NotFound || len(fx.store) != 8 {
 		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(fx.store))
@@ -153,6 +155,7 @@ func TestRequeuedRunKeepsItsPosition(t *testing.T) {
 }
 
 func TestOldRunsAreDeleted(t *testing.T) {
+	// Sequential skips this CPU-heavy test under the race detector.
 	testkit.Sequential(t)
 	fx := newFixture(t)
 	for n := range maxFinishedRuns + 10 {
@@ -196,6 +199,7 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 			fx.apply([]*wire.JobChange{
 				submitChange(n), submitChange(n + 100), beginChange(n, epoch),
 				reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
+				// These changes add, delete, configure and fire schedules, which are identified by numbers.
 				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51),
 				fireChange(n, n+200, epoch, fx.nowMs+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
 				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),
@@ -204,6 +208,7 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 		reloaded := newState()
 		for _, op := range sortedOps(fx.store) {
 			if op.Bucket == fsm.BucketKindRecords {
+				// The first byte of the key is the number of the kind.
 				if err := reloaded.Load(op.Key[1:], op.Value); err != nil {
 					t.Fatal(err)
 				}
@@ -244,7 +249,8 @@ func sortedOps(store map[string]fsm.Op) []fsm.Op {
 	return slices.SortedFunc(maps.Values(store), func(a, b fsm.Op) int { return bytes.Compare(a.Key, b.Key) })
 }
 
-// A callback is enqueued when a run finishes, and by no other change.
+// A callback, the async call that tells a function how a run ended, is enqueued when a run finishes, and by
+// no other change.
 func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 	fx := newFixture(t)
 	callbackCount := 0

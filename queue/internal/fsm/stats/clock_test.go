@@ -16,6 +16,7 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	// A scaler announces that it has become the leader, and then reports a replica count (a Level).
 	termStart := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
 	oneReplica := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
+	// Sender 1 reports while the clock is 30 days ahead. The clock is then corrected, and sender 2 reports.
 	correctMs := fx.nowMs
 	fx.nowMs += 30 * 24 * hourMs
 	fx.report(1, termStart, oneReplica, oneCall)
@@ -27,6 +28,8 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKindRecords {
+			// BucketKindRecords holds the records of pluggable state machines. A key's first byte identifies
+			// its owner.
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
@@ -39,11 +42,13 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 		t.Fatalf("a new scaler's report: %+v", r)
 	}
 	fx.nowMs += minuteMs
+	// The ranges are the periods that statistics cover: the last hour and the last week.
 	for r := range numRanges {
 		if total := fx.total("f", r); total.Calls != 1 || total.ReplicaMs != minuteMs {
 			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
 		}
 	}
+	// A function is observed while a scaler reports on it, and awake while it has replicas.
 	if observedMs, awakeMs := fx.observedAndAwakeMs("f"); observedMs != minuteMs || awakeMs != minuteMs {
 		t.Errorf("watched for %d ms and awake for %d ms, want a minute", observedMs, awakeMs)
 	}

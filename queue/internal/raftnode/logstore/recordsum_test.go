@@ -6,17 +6,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// saveRecord makes three writes: the checksums of both the old and the new snapshot record, then the record,
-// then the new checksum alone. Power may fail between any two, and the record on disk must still be accepted.
+// The snapshot record is the file that holds the metadata of the latest Raft snapshot. Its checksums are
+// stored with the log. SnapshotStore.saveRecord makes three writes: the checksums of both the old and the new
+// record, then the record, then the new checksum alone. Power may fail between any two, and the record on
+// disk must still be accepted.
 func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 	t.Parallel()
-	d := openTestLog(t, t.TempDir(), LogSegments)
-	defer d.Close()
-	log := NewOfflineLog(d)
+	diskLog := openTestLog(t, t.TempDir(), LogSegments)
+	defer diskLog.Close()
+	log := NewOfflineLog(diskLog)
 	older := raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: "2-4", Index: 4, Term: 2}
 	newer := older
 	newer.ID, newer.Index = "newer", older.Index+1
 	snapshots := &SnapshotStore{log: log}
+	// Each pair is {Current, Replacement}: during a later save, during the first save, and after a save.
 	for _, checksums := range []recordChecksums{
 		{checksumRecord(&older), checksumRecord(&newer)}, {nil, checksumRecord(&older)}, {checksumRecord(&older), nil},
 	} {

@@ -7,7 +7,7 @@ import (
 
 // Confirmations tracks, for each follower, the latest message by which it acknowledged this node as leader.
 //
-// The library's VerifyLeader accepts any response that arrives after the call, even one to a much older
+// VerifyLeader in hashicorp/raft accepts any response that arrives after the call, even one to a much older
 // request. A leader that was paused while another took over finds such responses in its sockets and would
 // serve stale reads. Confirmations are therefore dated by when the request was sent.
 type Confirmations struct {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// ballastFile reserves space in the data directory. It is released when the disk is nearly full, so that
-	// the node can still save its term and vote.
+	// ballastFile names the ballast, a file that only reserves space in the data directory. It is released
+	// when the disk is nearly full, so that the node can still save its Raft term and vote.
 	ballastFile = "ballast"
 	// The ballast takes at most the disk's size divided by ballastDiskDivisor.
 	ballastDiskDivisor = 20
@@ -28,7 +28,7 @@ type Level uint8
 const (
 	// LevelNormal means that there are no restrictions.
 	LevelNormal Level = iota
-	// LevelRejectCalls means that new calls are rejected.
+	// LevelRejectCalls means that the queue rejects new async function calls.
 	LevelRejectCalls
 	// LevelTransferLeadership means that another node should lead. Half of the ballast is released.
 	LevelTransferLeadership

@@ -90,9 +90,10 @@ func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 	}
 }
 
-func TestWatchReportsLongestWrite(t *testing.T) {
+func TestWriteWatchReportsAgeOfOldestWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
+		// A WriteWatch detects stalled writes. It has one slot for each writer, here two.
 		w := NewWriteWatch(2)
 		release := make(chan struct{})
 		go func() { _ = w.Slot(0).TrackWrite(func() error { <-release; return nil }) }()
@@ -110,6 +111,7 @@ func TestWatchReportsLongestWrite(t *testing.T) {
 	})
 }
 
+// The identity file records which node and cluster a data directory belongs to.
 func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -142,7 +144,7 @@ func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	}
 }
 
-func TestCacheIsDroppedOncePerMarker(t *testing.T) {
+func TestPageCacheIsEvictedOnceAfterWriteFailure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0); err != nil { // unreadable, like the real one

@@ -53,6 +53,8 @@ const (
 	// fillPercent packs pages nearly full, which suits keys that only increase.
 	fillPercent = 0.9
 
+	// stateFile is the live state. incomingFile is a snapshot received from the leader, and compactedFile a
+	// compacted copy; each is renamed to stateFile when it is installed.
 	stateFile     = "state.db"
 	incomingFile  = "incoming.db"
 	compactedFile = "compacted.db"
@@ -87,7 +89,7 @@ const fileVersionBase = 4
 // then, and rejects it afterwards.
 const fileVersionWithKinds = 5
 
-// metaChecksumID identifies bucketMeta in checksums.
+// metaChecksumID stands in for the bucket number, which every checksum covers, for values in bucketMeta.
 const metaChecksumID fsm.Bucket = 255
 
 // Store is the persistent state of one node. Commit and InstallIncoming must be called from a single
@@ -263,6 +265,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
+	// BucketKindRecords, the last fsm bucket, is created on first use. Payloads and call records each have a
+	// bucket of blocks (packed values) and one of bitmaps that mark the values that are not deleted.
 	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKindRecords]), bucketMeta, bucketReferences,
 		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
 		callLayout.liveBitsBucketName) {
@@ -348,7 +352,8 @@ func (s *Store) Flush(index uint64) error {
 	return nil
 }
 
-// Payload returns a copy of the payload with this sequence number, or ErrNotFound or ErrDamaged.
+// Payload returns a copy of the payload with this sequence number, or ErrNotFound or ErrDamaged. A payload is
+// a byte string, such as a call's request, that the state machine keeps in the store and not in memory.
 func (s *Store) Payload(seq uint64) ([]byte, error) {
 	payload, err := s.lookupPayload(binary.BigEndian.AppendUint64(nil, seq))
 	if err != nil {
@@ -370,6 +375,7 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 			size = uint64(r.length)
 			return err
 		}
+		// A standalone value is stored under its own key and not packed into a block.
 		if stored := payloadLayout.standaloneBucket(tx).Get(key); stored != nil {
 			size = uint64(max(0, len(stored)-checksumSize))
 			return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// TruncateFront removes the records up to and including last. A segment file is only released once all its
-// records are removed, so removed records that share a file with remaining ones may reappear after the next
-// Open.
+// TruncateFront removes the records up to and including index last. A segment file is only released once all
+// its records are removed, so removed records that share a file with remaining ones may reappear after the
+// next Open.
 func (l *Log) TruncateFront(last uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -22,6 +22,7 @@ func (l *Log) TruncateFront(last uint64) error {
 	for obsoleteCount < len(l.segments) && l.segments[obsoleteCount].lastIndex() <= last {
 		obsoleteCount++
 	}
+	// Record which segment will be the newest. Open uses this to detect a lost file.
 	if err := l.saveNewestSegment(l.segments[obsoleteCount:]); err != nil {
 		return l.failUnlessFull(err)
 	}
@@ -32,10 +33,11 @@ func (l *Log) TruncateFront(last uint64) error {
 		l.firstIndex = max(l.firstIndex, last+1)
 	}
 	l.mu.Unlock()
+	// retireSegment keeps a file for reuse, or deletes it.
 	return l.disposeSegments(removed, l.retireSegment)
 }
 
-// TruncateBack durably removes the records from first onward.
+// TruncateBack durably removes the records from index first onward.
 func (l *Log) TruncateBack(first uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
