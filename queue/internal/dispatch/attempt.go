@@ -11,8 +11,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// attempt is an attempt in progress. Either an edge is delivering the call, having received a grant (the
-// permission to make this attempt), or the call awaits a callback.
+// attempt is an attempt in progress. Either an edge (a proxy process) is delivering the call, having received
+// a grant (the permission to make this attempt), or the call awaits a callback. The queue's leader normally
+// sends grants on a long-lived RPC stream that each edge keeps open.
+//
+// A replica is "busy" when it responds with a status, such as 429, that asks for the call to come back later.
 type attempt struct {
 	fsm.Call
 	functionQueue *functionQueue
@@ -45,7 +48,7 @@ type pendingGrant struct {
 	session       *session
 	spec          *function.Specification
 	isOrphan      bool // the function was deleted: the grant only serves to dead-letter the call
-	isDirectGrant bool // proposed together with the call's Accept command, which then determines seq
+	isDirectGrant bool // proposed together with the call's Accept command, so its sequence number is not known yet
 }
 
 // session is the leader's view of the session of an edge or a scaler.

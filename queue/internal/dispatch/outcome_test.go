@@ -21,6 +21,9 @@ func specWithRetries(delays []int, statuses ...int) *function.Specification {
 	return &s
 }
 
+// In the protocol, TRY_OUTCOME_ANSWERED means that the attempt got an HTTP response. OutcomeDead makes the
+// call a dead letter, and OutcomeReleased returns it to its queue without counting the attempt. The argument
+// of noResponseResult and releasedResult is an arbitrary error text. Times are Unix milliseconds.
 func TestDecideOutcome(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
@@ -153,6 +156,8 @@ func TestDecideOutcome(t *testing.T) {
 	}
 }
 
+// With a "busy" status (408, 423, 425, 429 or 503), a function asks to be called later. Postponing the call,
+// unlike retrying it, does not count the attempt.
 func TestRetryAfterPostponesCall(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
@@ -215,7 +220,7 @@ func TestCallWhoseRetryWouldStartAfterExpiryBecomesDeadLetter(t *testing.T) {
 	}
 }
 
-func TestOnlyFinalResponseIsRetainedOnRequest(t *testing.T) {
+func TestResponseIsRetainedOnlyIfFinalAndCallerAskedForIt(t *testing.T) {
 	t.Parallel()
 	for status, isFinal := range map[uint32]bool{200: true, 202: true, 404: true, 500: false, 429: false} {
 		for _, retainResponse := range []bool{true, false} {

@@ -33,8 +33,11 @@ func (fx *fixture) pauseFor(pausedName string, d time.Duration, duringPause func
 
 func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 	t.Parallel()
+	// A pause may name the function with or without a namespace ("shop").
 	for _, pausedName := range []string{"f", "f.shop"} {
 		fx := newFixture(t)
+		// The numbers are the concurrency limits in total and per replica. No replica is ready, so calls stay
+		// queued.
 		fx.setFunction("f", 1, 1)
 		fx.setFunction("other", 1, 1)
 		accept := func(function string) raftcmd.ID {
@@ -64,15 +67,18 @@ func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 	}
 }
 
-func TestCallIsRetriedWithinItsExtendedAge(t *testing.T) {
+func TestPauseExtendsMaximumAgeForRetries(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1)
 	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Minute)})
 	fx.pauseFor("f", time.Hour, func() {})
+	// The replica f-0 becomes ready, and an edge with capacity for 10 attempts connects.
 	fx.setFunction("f", 1, 1, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
+	// sendGrants returns the attempts that the edge was told to make. The fixture's functions retry status
+	// 500.
 	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
 	if c := fx.getCall(id); c.State != fsm.Delayed || c.Attempts != 1 {

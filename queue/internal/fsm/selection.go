@@ -53,6 +53,7 @@ func (m *Machine) Select(s Selection, limit int) []Call {
 		selected = append(selected, c.toCall())
 	}
 	if remaining := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
+		// The backlog stores calls in a compact form, which identifies the function by a number.
 		for compact := range m.backlog.all() {
 			if remaining == 0 {
 				break

@@ -9,6 +9,8 @@ type sessionState struct {
 	locks          map[string]Lock
 }
 
+// applySessionCommand applies a session or lock command as part of the log entry that a is applying. handled
+// is false for any other command.
 func applySessionCommand(a *applier, cmd raftcmd.Command) (r Result, handled bool) {
 	switch cmd := cmd.(type) {
 	case raftcmd.OpenSession:
@@ -24,6 +26,8 @@ func applySessionCommand(a *applier, cmd raftcmd.Command) (r Result, handled boo
 	}
 }
 
+// loadSessionRecord restores a session or a lock from op, a key and value read from the state store. handled
+// is false for any other type of record.
 func loadSessionRecord(m *Machine, op Op) (handled bool, err error) {
 	switch op.Bucket {
 	case BucketSession:
@@ -95,9 +99,11 @@ func (a *applier) endSession(cmd raftcmd.EndSession) Result {
 		return Result{}
 	}
 	a.releaseLocksOf(s.ID)
+	// An upload holds the parts of a large request body until its call is submitted.
 	a.dropUploadsOf(s.ID)
 	s.Expired, s.EndedUnixMs = true, a.nowMs
 	a.putRecord(BucketSession, numberKey(s.ID), encodeSession(s))
+	// Ended is not stored. It only tells the watchers of changes that the session is over.
 	endedSession := *s
 	endedSession.Ended = true
 	a.emitSessionChange(endedSession)

@@ -33,7 +33,8 @@ const (
 // errNoLeader means that none of the responding nodes is the leader.
 var errNoLeader = errors.New("no node leads")
 
-// clusterClient calls the AdminService of the queue nodes. It authenticates with the token of the queue role.
+// clusterClient calls the AdminService of the queue nodes. It authenticates with the token that the queue
+// nodes themselves use: each role (edge, queue or scaler) has its own.
 type clusterClient struct {
 	httpClient *http.Client
 	token      string
@@ -41,8 +42,8 @@ type clusterClient struct {
 	endpoints  []string // base URLs; grows as members are discovered
 }
 
-// newClient returns a client for the endpoints in --api, or else for the configured members and the local
-// node.
+// newClient returns a client for this run of a CLI command. It calls the endpoints in --api, or else the
+// configured members and the local node.
 func (inv *invocation) newClient() (*clusterClient, error) {
 	token, err := secret.Read(inv.secretsDir, "token-queue")
 	if err != nil {
@@ -55,7 +56,8 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 	client := &clusterClient{token: token, scheme: "http://"}
 	var tlsConfig *tls.Config
 	if tlsFiles != nil {
-		// Verify the role instead of a member name, because the initial endpoints may be bare addresses.
+		// Check the server's certificate for the role name, which every node's certificate has, instead of a
+		// member name, because the initial endpoints may be bare addresses.
 		client.scheme, tlsConfig = "https://", tlsFiles.Client(tlsconf.Names(rpc.RoleQueue))
 	}
 	for _, endpoint := range strings.Split(inv.apiEndpoints, ",") {

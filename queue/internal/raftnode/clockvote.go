@@ -19,7 +19,7 @@ type clockReading struct {
 // clocksAgree reports whether two offsets from the same clock differ by at most clockTolerance.
 func clocksAgree(a, b time.Duration) bool { return (a - b).Abs() <= clockTolerance }
 
-// findSkewedClocks returns the members whose clocks are not trusted, each with its distance from a trusted
+// findSkewedClocks returns the members whose clocks are not trusted, each with its signed offset from a trusted
 // clock. stateClockOffset is how far the replicated state's time (that of the latest log entry) is ahead of
 // this node's clock.
 //

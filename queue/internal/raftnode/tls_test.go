@@ -16,7 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// issueCert writes a certificate for the given names into a new directory.
+// issueCert writes a certificate for the given DNS names into a new directory that trusts only ca. It returns
+// the loaded files and the directory. A node's certificate has two names: its role, "queue", and its member
+// name.
 func issueCert(t *testing.T, ca *tlsconf.Authority, names ...string) (*tlsconf.Files, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -44,6 +46,7 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
 	c, _ := newTLSCluster(t, ca)
+	// Commit an arbitrary call (number 1, payload "x") to check that the members reach each other.
 	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	c.waitForEqualStates()
 	address := c.configs[0].Members[0].RaftAddress
@@ -177,6 +180,8 @@ func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	bothCAsPEM := append(append([]byte{}, oldCA.PEM()...), newCA.PEM()...)
 	expiresAt := time.Now().Add(time.Hour)
+	// The second argument of Write holds the CAs to trust; nil means only the issuer. The steps are: trust
+	// both CAs, switch to certificates from the new one, and stop trusting the old one.
 	for _, step := range []func(dir, name string) error{
 		func(dir, name string) error { return oldCA.Write(dir, bothCAsPEM, expiresAt, "queue", name) },
 		func(dir, name string) error { return newCA.Write(dir, bothCAsPEM, expiresAt, "queue", name) },

@@ -33,30 +33,34 @@ func TestHeldLockIsRefusedWithoutLogEntry(t *testing.T) {
 		lock                      string
 		session                   uint64
 		unapplied, earlierInBatch []raftcmd.Command
-		err                       error
+		barrierErr                error
 		wantProposed              bool
 	}{
 		"held by another session":    {lock: "held", session: otherSession},
-		"node lost the leadership":   {lock: "held", session: otherSession, err: ErrNotLeader},
+		"node lost the leadership":   {lock: "held", session: otherSession, barrierErr: ErrNotLeader},
 		"lock is free":               {lock: "free", session: otherSession, wantProposed: true},
 		"requested by its holder":    {lock: "held", session: holderSession, wantProposed: true},
 		"requester's session ended":  {lock: "held", session: endedSession, wantProposed: true},
 		"release not yet applied":    {lock: "held", session: otherSession, unapplied: release, wantProposed: true},
 		"released in the same batch": {lock: "held", session: otherSession, earlierInBatch: release, wantProposed: true},
 	} {
+		// The first argument of Apply is the log index, which becomes the ID of the session that the entry
+		// opens.
 		m := fsm.New()
 		m.Apply(holderSession, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "scaler-0"}}})
 		m.Apply(otherSession, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "scaler-1"}}})
 		m.Apply(3, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.AcquireLock{Lock: "held", Session: holderSession}}})
-		server := New(Config{Node: &laggingNode{machine: m, unapplied: tc.unapplied, barrierErr: tc.err}})
+		server := New(Config{Node: &laggingNode{machine: m, unapplied: tc.unapplied, barrierErr: tc.barrierErr}})
 		batch := submission{server: server, results: make([]*wire.OpResult, 1), commands: tc.earlierInBatch}
+		// The request is operation 0 of the batch, so a refusal goes to results[0].
 		err := batch.addAcquireLock(t.Context(), &wire.AcquireLock{Lock: tc.lock, Session: tc.session}, 0)
-		if proposed := len(batch.commands) > len(tc.earlierInBatch); !errors.Is(err, tc.err) || proposed != tc.wantProposed {
+		if proposed := len(batch.commands) > len(tc.earlierInBatch); !errors.Is(err, tc.barrierErr) ||
+			proposed != tc.wantProposed {
 			t.Errorf("%s: proposed %v, error %v", name, proposed, err)
 		}
 		r := batch.results[0]
 		refused := r.GetCode() == wire.Code_CODE_CONFLICT && r.GetDetail() == "held by scaler-0"
-		if wantRefused := !tc.wantProposed && tc.err == nil; refused != wantRefused || !wantRefused && r != nil {
+		if wantRefused := !tc.wantProposed && tc.barrierErr == nil; refused != wantRefused || !wantRefused && r != nil {
 			t.Errorf("%s: result is %v", name, r)
 		}
 	}

@@ -63,18 +63,18 @@ const (
 
 // toWireCallsWithPreview converts calls for a list, each with a preview of its request.
 func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
-	described := make([]*wire.Call, len(calls))
+	wireCalls := make([]*wire.Call, len(calls))
 	remainingBytes := maxListReadBytes
 	for i, c := range calls {
-		described[i] = s.toWireCall(c)
+		wireCalls[i] = s.toWireCall(c)
 		remainingBytes -= int(c.PayloadSize)
 		if remainingBytes >= 0 {
 			request := s.loadRequest(c)
 			// Beginning is the preview: the first bytes of the encoded request.
-			described[i].Beginning = request[:min(len(request), requestPreviewBytes)]
+			wireCalls[i].Beginning = request[:min(len(request), requestPreviewBytes)]
 		}
 	}
-	return described
+	return wireCalls
 }
 
 // lookupCall confirms the leadership and returns the up-to-date call. ok is false if there is no such call.
@@ -96,6 +96,7 @@ func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 		}
 	}
 	size := uint64(c.PayloadSize)
+	// A large request body is uploaded in parts, and does not count towards PayloadSize.
 	if c.Body != nil {
 		size += c.Body.Size
 	}

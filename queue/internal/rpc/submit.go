@@ -80,16 +80,18 @@ type submission struct {
 
 	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
 	isLogFullReasonCached  bool
-	cachedLogFullReason    string
+	cachedLogFullReason    string // result of logFullReason
 }
 
 // commandOrigin is the range of operations that a command stems from. An accept, which submits a new call,
-// spans several operations if the rest of its payload follows in frames. It may be accompanied by a grant,
-// the command that starts the call's first attempt; that grant has opCount 0.
+// spans several operations if the rest of its payload follows in frames (AcceptFrame operations, each with
+// one chunk). It may be accompanied by a grant, the command that starts the call's first attempt; that grant
+// has opCount 0.
 type commandOrigin struct {
 	firstOp, opCount int
 	// isCallback is set if the command stems from a function's callback, which reports an attempt's result.
-	isCallback  bool
+	isCallback bool
+	// A reservation holds a concurrency slot for the attempt while the call is being committed.
 	reservation *dispatch.Reservation // for a grant, until it is passed to Dispatcher.CompleteReservation
 	// dataWrite is set for a write of the /data API, and builds its response.
 	dataWrite *dataapi.PreparedWrite
@@ -250,6 +252,7 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 		return refuse(wire.Code_CODE_INVALID,
 			fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
 	}
+	// A large request body is not in the payload. It was uploaded beforehand, in parts (see addPutPart).
 	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Checksum: a.GetBodySum()}
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
@@ -281,6 +284,7 @@ func (su *submission) releaseReservations() {
 
 func (su *submission) releaseReservation(o *commandOrigin) {
 	if o.reservation != nil {
+		// nil means that the grant has no known result.
 		su.server.config.Dispatcher.CompleteReservation(o.reservation, nil)
 		o.reservation = nil
 	}
@@ -424,9 +428,12 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 		if r.GetCode() == wire.Code_CODE_OK {
 			r.Index = index
 		}
+		// For a new session or lock, Index carries the session ID or the fencing token instead of the log
+		// index.
 		if results[i].IssuedID != 0 {
 			r.Index = results[i].IssuedID
 		}
+		// The idempotency key matched an earlier call, so return that call's ID.
 		if a, ok := su.commands[i].(raftcmd.Accept); ok && results[i].IsDuplicate && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]

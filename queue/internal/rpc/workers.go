@@ -16,8 +16,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers (joins) and removes (leaves) workers of one edge. The response has one verdict per
-// join. For a join without a verdict, its NotNow field gives the reason why the worker must retry later.
+// ChangeWorkers registers (joins) and removes (leaves) workers of one edge. A worker is a process that
+// connects to an edge to serve a function, as opposed to a workload, whose replicas the orchestrator runs.
+//
+// The response has one verdict per join, which accepts or refuses it. For a join without a verdict, the
+// response's NotNow field gives the reason why the worker must retry later.
 func (s *Server) ChangeWorkers(
 	ctx context.Context, r *connect.Request[wire.ChangeWorkersRequest],
 ) (*connect.Response[wire.ChangeWorkersResponse], error) {
@@ -105,6 +108,8 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			f.Namespace = ""
 		}
 		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.HasFunction(f.GetName())
+		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
+		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName())
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
@@ -122,6 +127,8 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			p.response.NotNow = "calls of a workload are stored under the name"
 			continue
 		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
+			// A departed name is a function name whose workers have all left. Such names are limited for each
+			// owner: an API key's owner, all external workers together, or a namespace.
 			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		}
@@ -133,6 +140,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 
 // reasonToRetryLater returns the reason why no new worker can register at the moment, or "".
 func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
+	// Version 0 means that some member does not know the worker state machine.
 	if p.server.config.Node.KindVersion(workerfsm.Kind.Name) == 0 {
 		return "a queue node runs an older release"
 	}

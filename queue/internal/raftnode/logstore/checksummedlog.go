@@ -16,8 +16,8 @@ import (
 // ErrDamaged means that data read from the log differs from what was written.
 var ErrDamaged = errors.New("the raft log is damaged")
 
-// Slots in the disk.WriteWatch that times writes, one for each type of write. At most one write of each type is in
-// progress.
+// A disk.WriteWatch times the writes in progress, each in a numbered slot. At most one write of each type is
+// in progress, so each type has its own slot.
 const (
 	slotAppend      = iota
 	slotTruncate    // deleting entries at either end of the log
@@ -29,7 +29,8 @@ const (
 // checksumSize is the size of a stored CRC-32C checksum, in bytes.
 const checksumSize = 4
 
-// File is the on-disk Raft log and stable store.
+// File is the on-disk Raft log and stable store (Raft's key-value store for the term and vote). Its
+// IsMonotonic method reports whether the log forbids gaps between indexes.
 type File interface {
 	raft.LogStore
 	raft.MonotonicLogStore

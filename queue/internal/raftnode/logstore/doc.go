@@ -8,5 +8,5 @@
 //   - CountedLog collects statistics on appends.
 //
 // SnapshotStore copies no data. It only writes the snapshot record, a small file with the index up to which the state
-// store is durable.
+// store (package statestore, the on-disk copy of the state machine) is durable.
 package logstore

@@ -11,8 +11,8 @@ import (
 // second copy (ADR 32).
 type payloadLog struct{ segments *wal.Log }
 
-// PayloadReader returns the state store's view of the log. It returns nil with LogBolt, so that the store
-// copies payloads.
+// PayloadReader returns the state store's view of the log. It returns nil if the log is kept in bbolt
+// (LogBolt) instead of segment files, so that the store copies payloads.
 func (d *DiskLog) PayloadReader() statestore.RaftLog {
 	if d.segments == nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // After a rejection, Raft stops reading from the pipeline. The library's own pipeline then accepts two more
-// requests and blocks forever.
+// requests and blocks forever. guardedPipeline, which wraps it, must fail those requests instead.
 func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	t.Parallel()
 	newNetwork := func() *raft.NetworkTransport {
@@ -39,12 +39,12 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 			}
 		}
 	}()
-	inner, err := leader.AppendEntriesPipeline("follower", follower.LocalAddr())
+	libraryPipeline, err := leader.AppendEntriesPipeline("follower", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
 	}
-	guarded := newTestTransport(t, leader)
-	p := newGuardedPipeline(guarded, "follower", inner)
+	guardedTransport := newTestTransport(t, leader)
+	p := newGuardedPipeline(guardedTransport, "follower", libraryPipeline)
 	defer func() { _ = p.Close() }()
 	send := func() error {
 		_, err := p.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})

@@ -13,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
+// statfs counts blocks in units of the fragment size (Frsize). Bsize is only the preferred I/O size.
 func TestSpaceUsesFragmentSize(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -32,7 +33,7 @@ func TestSpaceUsesFragmentSize(t *testing.T) {
 }
 
 // This test is not parallel, because it counts the disk reads of the whole process.
-func TestMarkedDirectoryIsReadFromDisk(t *testing.T) {
+func TestFilesAreRereadFromDiskAfterWriteFailure(t *testing.T) {
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "entries"))
 	if err != nil {
@@ -74,6 +75,7 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 	for name, preallocatedBytes := range map[string]int64{"reserved": 1 << 20, "past the end": 1} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "mount")
+			// Mount a real ext4 file system whose writes can be made to fail.
 			faultyDisk := testkit.NewFragileDisk(t, dir)
 			path := filepath.Join(dir, "segment")
 			syncedData := bytes.Repeat([]byte("k"), 5000)

@@ -26,7 +26,8 @@ type Identity struct {
 	Version     int    `json:"version"`
 	NodeName    string `json:"node"`
 	DirectoryID string `json:"directory"` // random ID, chosen at creation
-	// ClusterID is the installation ID. It is empty until the node has learned it.
+	// ClusterID is the installation ID, which all nodes of a cluster share and which tells their data from
+	// another cluster's. It is empty until the node has learned it.
 	ClusterID string `json:"cluster,omitempty"`
 	// Epoch counts the starts on this directory. The log's copy is written first, so it may be one ahead but
 	// never behind.

@@ -18,6 +18,7 @@ import (
 func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	t.Parallel()
 	source, m := openTestStore(t), fsm.New()
+	// The last two arguments of commitCall are the log index and the call's payload.
 	commitCall(t, m, source, 1, "one")
 	commitCall(t, m, source, 5, "five")
 	encodedSnapshot := encodeSnapshot(t, source)
@@ -25,6 +26,8 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	dir := t.TempDir()
 	reopen := func(minIndex uint64) *Store {
 		t.Helper()
+		// Open fails unless the state, or a received snapshot, reaches minIndex. nil means that there is no
+		// Raft log to read payloads from.
 		s, err := Open(dir, minIndex, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -84,6 +87,8 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	}
 }
 
+// A snapshot taken at index 500 is received with the index 3. A follower shares the source's log, so it keeps
+// the higher index. A backup may be restored onto any log, so it takes the given one.
 func TestInstalledIndexDependsOnPurpose(t *testing.T) {
 	t.Parallel()
 	source, m := openTestStore(t), fsm.New()

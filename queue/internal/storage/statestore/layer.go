@@ -108,8 +108,9 @@ func (s *Store) sleepUnlessStopping() bool {
 	}
 }
 
-// awaitAndSealLayer waits until the active layer must be written, replaces it with an empty one, and returns
-// it. It returns nil when the store is closing and nothing is left to write.
+// awaitAndSealLayer waits until the active layer must be written, seals it (replaces it with an empty one, so
+// that it no longer changes), and returns it. It returns nil when the store is closing and nothing is left to
+// write.
 func (s *Store) awaitAndSealLayer() *layer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +153,7 @@ func (s *Store) writeLayer(l *layer) (err error) {
 // writeTx is a write transaction on the state file.
 type writeTx struct {
 	tx    *bbolt.Tx
-	arena *arena
+	arena *arena // allocates the values, which bbolt references until the commit
 	// referenceFloor is the Raft log index above which a payload may be stored as a reference to its log
 	// entry instead of being copied. maxLogIndex forbids all references.
 	referenceFloor       uint64
@@ -173,6 +174,7 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 		return err
 	}
 	b.FillPercent = fillPercent
+	// Some buckets pack many small values into one bbolt value, a block (see block.go).
 	if layout, ok := blockLayoutOf(bucket); ok {
 		if err := w.writeBlockBucket(layout, seqValues); err != nil {
 			return err

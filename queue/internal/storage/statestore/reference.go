@@ -49,7 +49,8 @@ const (
 
 var bucketReferences = []byte("references")
 
-// reference locates the payload with sequence number seq in the log entry at index.
+// reference locates a payload, such as a call's stored request, in the log entry at index. seq is the
+// sequence number that serves as the payload's key in the store.
 type reference struct {
 	seq, index uint64
 	offset     uint32
@@ -57,7 +58,8 @@ type reference struct {
 	checksum   uint32
 }
 
-// allowsReferences reports whether values of this type may be stored as references to the log.
+// allowsReferences reports whether the values of the bucket that l describes may be stored as references to
+// the log.
 func (l blockLayout) allowsReferences() bool { return l.bucket == fsm.BucketPayload }
 
 func appendReference(dst []byte, r reference) []byte {
@@ -224,6 +226,7 @@ func (s *Store) referenceFloor() uint64 {
 	if s.raftLog == nil || s.pendingSnapshots > 0 {
 		return maxLogIndex
 	}
+	// Entries up to this index may be removed from the log.
 	return s.compactableIndex
 }
 

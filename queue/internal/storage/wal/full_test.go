@@ -13,7 +13,10 @@ func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
 	log.append(1, "a")
+	// newestStore records, outside the segment files, the first index of the newest segment. Make its next
+	// write fail.
 	log.newestStore.nextErr = syscall.ENOSPC
+	// Append one record, made of one byte slice, that is too large for the current segment.
 	if err := log.Append(2, [][][]byte{{make([]byte, smallSegmentSize)}}); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append although the new segment could not be recorded: %v", err)
 	}
@@ -48,6 +51,7 @@ func TestTruncationOnFullDiskCanBeRetried(t *testing.T) {
 	log.append(1, "a")
 	log.append(2, largeRecord)
 	log.append(3, largeRecord)
+	// TruncateBack(n) removes the records from n onward, and TruncateFront(n) those up to and including n.
 	for _, tc := range []struct {
 		name     string
 		truncate func() error
