@@ -12,6 +12,7 @@ func TestFunctionCountersStartAtZero(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
+	// Without arguments, withRetryDelays turns retries off.
 	c.putFunction("fresh", withRetryDelays())
 	scrapeSeries := func() []string {
 		var lines []string

@@ -14,7 +14,8 @@ import (
 )
 
 // kubeQueue is a queue whose function table comes from Kubernetes, with one edge. SlimFaas runs in the
-// namespace "own".
+// namespace "own". A function is named like its workload ("api") while the scaler watches a single namespace,
+// and name.namespace ("api.x") otherwise.
 type kubeQueue struct {
 	*cluster
 	leader *testNode
@@ -33,6 +34,7 @@ func newKubeQueue(t *testing.T, size int, configure ...func(*Config)) *kubeQueue
 }
 
 func (k *kubeQueue) connectEdge() {
+	// The edge has the incarnation (unique ID of its process) "a", and can make 10 attempts at a time.
 	k.leader, k.edge = k.attachEdgeToLeader("edge-0", "a", 10)
 	k.client = k.clientAs("edge", k.leader)
 }
@@ -45,6 +47,7 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	k.scalerEpoch++
 	watched := strings.Split(namespaces, ",")
 	spec := function.Default()
+	// No delays means no retries.
 	withRetryDelays()(&spec)
 	var records []*wire.FunctionRecord
 	for _, workload := range workloads {
@@ -68,6 +71,8 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 			r.functionTable.MarkSynced()
 		}
 	}
+	// The home namespace is the one whose calls are stored under unqualified names. The leader records it
+	// once, when it first sees a workload.
 	k.eventually("the home namespace", k.leader.nameResolver.HasHomeNamespace)
 }
 
@@ -100,6 +105,7 @@ func (k *kubeQueue) expectDelivery(id []byte, name, workload string, status uint
 // scaler does not watch. Both arguments are comma-separated lists.
 func (k *kubeQueue) expectFunctionsWithCalls(functions, unwatched string) {
 	k.t.Helper()
+	// WithTrouble adds health data to the report.
 	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 	if err != nil {
 		k.t.Fatal(err)
@@ -122,6 +128,7 @@ func (k *kubeQueue) expectOnlyCall(name string, id []byte) {
 		k.t.Fatal(err)
 	}
 	calls := list.Msg.GetCalls()
+	// The 0 tells getCall not to wait for the call to finish.
 	if len(calls) != 1 || string(calls[0].GetId()) != string(id) || k.getCall(k.client, id, 0).GetFunction() != name {
 		k.t.Fatalf("calls of %s: got %v, want %x", name, calls, id)
 	}
@@ -145,6 +152,8 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 				}
 			}
 			watchNamespaces(change.before)
+			// Prepare three calls under the old name: a dead letter (404), one that awaits its callback
+			// (202), and one that stays queued.
 			deadID := k.submitWorkloadCall(change.oldName, "api.x")
 			k.expectDelivery(deadID, change.oldName, "api.x", 404)
 			callbackID := k.submitWorkloadCall(change.oldName, "") // from an edge of an older release
@@ -155,10 +164,12 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 
 			watchNamespaces(change.after)
 			k.expectFunctionsWithCalls(change.newName, "")
+			// With true, the callback reports success.
 			if r := k.submit(k.client, callbackOp(callbackID, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 				t.Fatalf("callback of another workload: %v", r)
 			}
 			k.submit(k.client, callbackOp(callbackID, change.newName, true))
+			// The last argument is the expected number of attempts.
 			k.waitForFinalState(k.client, callbackID, stateSucceeded, 1)
 			k.expectOnlyCall(change.newName, queuedID)
 			if want := `slimfaas_dead_letters{function="` + change.newName +
@@ -246,6 +257,8 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 	}
 }
 
+// An orphan is a call of a deleted function, and becomes a dead letter after OrphanDeadAfter. A function
+// whose namespace is no longer watched does not count as deleted.
 func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1, func(c *Config) {
@@ -263,6 +276,8 @@ func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	k.waitForFinalState(k.client, unwatchedID, stateDead, 1)
 }
 
+// A worker is a client that connects to an edge and registers as a function. It cannot take a workload's
+// name, nor the unqualified name of a workload in the home namespace (x) or in SlimFaas's own namespace.
 func TestWorkerCannotTakeShortName(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
@@ -273,12 +288,14 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(),
 			connect.WithInterceptors(bearerToken(k.tokens[role])))
 	}
+	// Open the session of an edge that supports workers, which it signals by a suffix on its incarnation.
 	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 		Name: "edge-0", Incarnation: "b" + wire.WorkerSupportSuffix, Kind: wire.SessionKind_SESSION_KIND_EDGE,
 	}}})[0].GetIndex()
 	for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {
 		var result *wire.ChangeWorkersResponse
 		k.eventually("a verdict", func() bool {
+			// Poll as a scaler would, which tells the queue that a scaler is following the workers.
 			_, _ = clientAs("scaler").WatchWorkers(t.Context(), connect.NewRequest(&wire.WatchWorkersRequest{Namespace: "own"}))
 			response, err := clientAs("edge").ChangeWorkers(t.Context(), connect.NewRequest(&wire.ChangeWorkersRequest{
 				Session: session,

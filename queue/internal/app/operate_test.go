@@ -71,6 +71,7 @@ func (c *cluster) mustRunCommand(args ...string) string {
 // startJoiningNode starts a node that waits for `queue add`.
 func (c *cluster) startJoiningNode(name string, configure ...func(*Config)) *testNode {
 	c.t.Helper()
+	// One address each for Raft, the API, and the routes (the connections between the nodes' message buses).
 	addresses := testkit.FreeAddresses(c.t, 3)
 	c.members = append(c.members, Member{
 		Name: name, RaftAddress: addresses[0], APIAddress: addresses[1], RoutesAddress: addresses[2],
@@ -202,6 +203,7 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 		t.Errorf("a node that waits is ready, or does not say for what it waits: %v", err)
 	}
 	c.startJoiningNode("queue-2")
+	// add and remove refuse to leave an even number of voters.
 	if _, err := c.runCommand("add", "queue-1"); exitCode(err) != operate.ExitUsage {
 		t.Errorf("two voters: %v", err)
 	}
@@ -220,9 +222,11 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.expectVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	ids = append(ids, c.submitCalls(20)...)
 	c.waitForEqualState("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
+	// Each node's bus server connects to those of the other four.
 	c.eventually("a mesh of five", func() bool {
 		return len(c.nodeByName("queue-0").busServer.Peers()) == 4 && len(c.nodeByName("queue-4").busServer.Peers()) == 4
 	})
+	// "leader" appears in the summary line and as the role of the fifth node.
 	if out := c.mustRunCommand("status"); strings.Count(out, "voter") != 4 || strings.Count(out, "leader") != 2 {
 		t.Errorf("status: %s", out)
 	}
@@ -311,10 +315,11 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.submitCalls(1)
-	ports := testkit.FreeAddresses(t, 3)
+	// Addresses for Raft, the API and the bus, on which nothing listens.
+	addresses := testkit.FreeAddresses(t, 3)
 	// Add a member whose node is never started.
 	c.members = append(c.members, Member{
-		Name: "queue-9", RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2],
+		Name: "queue-9", RaftAddress: addresses[0], APIAddress: addresses[1], RoutesAddress: addresses[2],
 	})
 	out, err := c.runCommand("replace", "queue-0", "queue-9", "--wait", "3s")
 	if err == nil || !strings.Contains(out, "queue-9 does not vote yet") {
@@ -359,6 +364,7 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	var hash uint64
 	c.waitForLeader().node.View(func(m *fsm.Machine) { hash = m.Hash() })
 	out := c.mustRunCommand("inspect", file)
+	// inspect prints a row per function, and f has 30 calls.
 	if !strings.Contains(out, fmt.Sprintf("hash %016x", hash)) || !regexp.MustCompile(`(?m)^f +30 `).MatchString(out) {
 		t.Errorf("inspect: %s", out)
 	}
@@ -404,8 +410,11 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	if !strings.Contains(out, "belongs to queue-0") || !regexp.MustCompile(`(?m)^f +35 `).MatchString(out) {
 		t.Errorf("inspect: %s", out)
 	}
+	// The installation ID identifies the cluster, and must survive a restore.
 	installation := regexp.MustCompile(`installation ([0-9a-f]{32})`).FindStringSubmatch(out)[1]
 
+	// recover turns one surviving data directory into a cluster of one node. Unlike restore, it needs no
+	// backup.
 	t.Run("recover", func(t *testing.T) {
 		recovered := &cluster{t: t, secretsDir: c.secretsDir, tokens: c.tokens, members: slices.Clone(c.members)}
 		dir := t.TempDir()

@@ -16,14 +16,16 @@ const (
 	fastExpiryPeriod = 5 * time.Second
 )
 
-// expiryPacer decides how quickly expired items are removed. They are already invisible to readers, so
-// removal is slow unless writes need the space. It is safe for concurrent use.
+// expiryPacer decides how quickly expired items (the values and files of the /data API) are removed. They are
+// already invisible to readers, so removal is slow unless writes need the space. It is safe for concurrent
+// use.
 type expiryPacer struct {
 	changesSinceLastBatch atomic.Int64
 	lastFullUnixMs        atomic.Int64 // when a write last found the store full
 }
 
-// recordChange notes that an item may have been added.
+// recordChange notes that an item or its expiry time has changed. Each change may leave one more item to
+// remove, so it enlarges the next batch by one.
 func (p *expiryPacer) recordChange() { p.changesSinceLastBatch.Add(1) }
 
 // recordStoreFull notes that a write has found the store full.

@@ -17,7 +17,8 @@ import (
 // time, the caller is told to retry; otherwise the write is refused permanently.
 const maxSuggestedRetryDelay = time.Minute
 
-// PreparedWrite is a validated write. Propose its Command, and pass the result to Response.
+// PreparedWrite is a validated write of the /data API. Propose its Command to Raft, and pass the result to
+// Response.
 type PreparedWrite struct {
 	Command                          raftcmd.Command
 	request                          *dataRequest
@@ -25,7 +26,8 @@ type PreparedWrite struct {
 }
 
 // Prepare validates a write. It returns either the PreparedWrite or the response that refuses it. readBarrier
-// must act like Node.ReadBarrier, and is the only source of errors.
+// is the only source of errors. Like Node.ReadBarrier, it must wait until the local state is up to date, and
+// fail on a follower.
 func (s *Service) Prepare(req *wire.DataRequest, readBarrier func() error) (*PreparedWrite, *wire.DataResponse, error) {
 	r := s.newRequest(req)
 	w, err := r.prepareWrite(readBarrier)
@@ -37,6 +39,7 @@ func (s *Service) Prepare(req *wire.DataRequest, readBarrier func() error) (*Pre
 }
 
 func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, error) {
+	// A table is one of the three collections of the API: sets, hashsets or files.
 	if err := r.checkTableSupported(readBarrier); err != nil {
 		return nil, err
 	}
@@ -45,13 +48,16 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	if err != nil {
 		return nil, err
 	}
+	// A file is stored with the request's Content-Encoding.
 	if err := r.addEncoding(write); err != nil {
 		return nil, err
 	}
+	// sequenceFloor, unless 0, is a minimum for the counter that ETags come from. It keeps ETags from being
+	// issued twice after a restore from a backup.
 	var sequenceFloor uint64
 	if s.allNodesSupport(datafsm.Version2) {
 		sequenceFloor = s.uncommittedSequenceFloor()
-	} else if write.GetKeepEnd() { // the write has ttlMode=create, which needs Version2
+	} else if write.GetKeepEnd() { // ttlMode=create: keep the existing expiry time; needs Version2
 		if err := readBarrier(); err != nil { // a follower must redirect, not refuse
 			return nil, err
 		}
@@ -123,7 +129,8 @@ func (r *dataRequest) writeSuccess(idOrValue string) {
 	// GetCount returns the name of a counter operation, such as "incr", or "" for other writes.
 	counterOp := r.GetCount()
 	if by := r.query["by"]; (counterOp == "incr" || counterOp == "decr") && by != "" && by != "1" {
-		// SlimFaas for .NET ignores by here, and its clients must keep working.
+		// incr and decr ignore the query parameter "by", as in SlimFaas for .NET, whose clients must keep
+		// working.
 		r.w.Header().Set("Warning", fmt.Sprintf(`299 - "%[1]s ignores by and counts 1. Use %[1]sby."`, counterOp))
 	}
 	switch {
@@ -141,6 +148,7 @@ func (r *dataRequest) writeSuccess(idOrValue string) {
 // errorForResult converts the result of a rejected write to a problemError.
 func errorForResult(result fsm.Result) error {
 	switch {
+	// Stale means that If-Match or If-None-Match failed. IssuedID is then the item's current ETag.
 	case result.Code == fsm.Stale:
 		return preconditionFailed(result.IssuedID)
 	case result.Code == fsm.Conflict:
@@ -180,6 +188,8 @@ func preconditionFailed(etag uint64) error {
 // help. It also speeds up the removal of expired items.
 func (s *Service) storeFullError(size, capacity uint64) error {
 	s.pacer.recordStoreFull(time.Now())
+	// ChargedBytes is what the item counts against the capacity. If it would fit an empty store, remember the
+	// refusal, so that the store can be reported as full.
 	if datafsm.ChargedBytes(size) <= capacity {
 		s.lastRefusedWrite.Store(&refusedWrite{refusedAt: time.Now(), bytes: datafsm.ChargedBytes(size)})
 	}

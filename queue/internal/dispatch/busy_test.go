@@ -12,6 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// A busy response (such as 429 or 503) asks to be called later. The call is then postponed: it is retried
+// without using up an attempt, until it has been getting busy responses for maxBusyDuration.
 func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
@@ -48,6 +50,7 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 			minCallBackoff},
 		"deleted function": {nil, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 	} {
+		// The call ID only varies the jitter.
 		policy := retryPolicy{
 			callID: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attemptCount: tc.attempts,
 			busyDuration: tc.busyDuration,
@@ -124,6 +127,8 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 			}
 			spec := function.Default()
 			fx.functions["f"] = Function{Name: "f", Spec: &spec, ReadyReplicas: names}
+			// Add f to the function table (true means present), and connect an edge that can make 100
+			// attempts at a time.
 			fx.assigner.setFunction(fx.functions["f"], true, fx.now)
 			edge := fx.connectEdge("edge-0", 100)
 			var ids []raftcmd.ID
@@ -143,6 +148,7 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 			start, rejectedCount, doneCount := fx.now, 0, 0
 			for doneCount < calls {
 				fx.proposeUntilIdle()
+				// Each grant permits the edge to make one attempt on one replica.
 				for _, grant := range fx.sendGrants(edge) {
 					replica := byName[grant.Replica]
 					schedule(networkDelay(replica), func() {
@@ -216,8 +222,10 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	for start := fx.now; fx.now.Sub(start) < maxBusyDuration; {
 		for _, grant := range fx.sendGrants(edge) {
 			requests++
+			// The 0 means no Retry-After.
 			fx.respondBusy(edge, grant, 503, 0)
 		}
+		// Passing the edge keeps its session from expiring.
 		fx.advanceClock(time.Second, edge)
 	}
 	counts := fx.machine.CountersOf("f")

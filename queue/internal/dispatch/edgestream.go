@@ -18,8 +18,8 @@ type outboundItem struct {
 // grants.
 const maxOutboundItems = 16 << 10
 
-// edgeStream is the assigner's side of the stream to an edge: a bounded send queue and a signal for its
-// writer.
+// edgeStream is the leader's side of the stream to an edge: a bounded send queue, which the assigner (the
+// scheduler of calls) fills, and a signal for the goroutine that writes the items to the network.
 type edgeStream struct {
 	outbox     []outboundItem
 	closed     bool
@@ -37,7 +37,9 @@ func (s *edgeStream) enqueue(item outboundItem) {
 	}
 	s.outbox = append(s.outbox, item)
 	if len(s.outbox) > maxOutboundItems {
-		s.close() // The edge is not reading. Nothing is lost: its grants are reconciled when it reconnects.
+		// The edge is not reading. Nothing is lost: when it reconnects, the attempts that it reports are
+		// compared with those that it was granted.
+		s.close()
 	}
 	s.wakeWriter.Send()
 }

@@ -10,9 +10,10 @@ import (
 // pays for growing the whole table.
 const numShards = 256
 
-// idTable is an open-addressing hash table that maps a call ID to a position in the backlog. Each slot is one
-// uint64 that holds the position and a tag, which is 32 bits of the ID's hash, so the garbage collector has
-// nothing to scan. The IDs themselves are stored only in the backlog.
+// idTable is an open-addressing hash table that maps a call ID to a position in the backlog, the compact
+// store of calls that have not changed since they were accepted. Each slot is one uint64 that holds the
+// position and a tag, which is 32 bits of the ID's hash, so the garbage collector has nothing to scan. The
+// IDs themselves are stored only in the backlog.
 type idTable struct {
 	seed   maphash.Seed // differs in each process; affects no output of the machine
 	shards [numShards]shard
@@ -25,6 +26,8 @@ type shard struct {
 
 func newIDTable() idTable { return idTable{seed: maphash.MakeSeed()} }
 
+// shardAndTag splits the hash of id: its top 8 bits select the shard, and its low 32 bits are the tag. The
+// tag also determines the slot at which probing starts.
 func (t *idTable) shardAndTag(id raftcmd.ID) (s *shard, tag uint32) {
 	h := maphash.Bytes(t.seed, id[:])
 	return &t.shards[h>>56], uint32(h)
@@ -88,6 +91,7 @@ func (t *idTable) remove(id raftcmd.ID, position uint32) {
 		gap = (gap + 1) & mask
 	}
 	for i := (gap + 1) & mask; s.slots[i] != 0; i = (i + 1) & mask {
+		// Move the slot only if the gap lies on its probe path, from idealIndex to i.
 		if idealIndex := uint32(s.slots[i]>>32) & mask; (i-idealIndex)&mask >= (i-gap)&mask {
 			s.slots[gap] = s.slots[i]
 			gap = i

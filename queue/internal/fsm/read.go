@@ -26,6 +26,8 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	if !ok {
 		return Call{}, false
 	}
+	// The backlog stores calls that have not changed since they were accepted, in a compact form. expandCall
+	// restores the full internal form, and toCall converts that to the exported one.
 	return m.expandCall(*m.backlog.callAt(position)).toCall(), true
 }
 
@@ -115,6 +117,7 @@ func (m *Machine) IsDuplicate(cmd raftcmd.Accept) bool {
 	if cmd.Key == "" {
 		return false
 	}
+	// lookupKey returns a result (duplicate or conflict) only if the key is in use.
 	result, _ := m.lookupKey(cmd)
 	return result != nil
 }
@@ -124,6 +127,7 @@ func (m *Machine) IdempotencyKeyCount() int { return len(m.idempotencyKeys) }
 
 // CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
 func (m *Machine) CallCounts() (unfinished, finished, dead int) {
+	// A finished call whose response is still retained is in callsByResponseExpiry instead of finishedCalls.
 	return m.unfinishedOutsideBacklog.length + m.backlog.callCount, m.finishedCalls.length + m.callsByResponseExpiry.Len(),
 		m.deadLetterCount
 }
@@ -148,7 +152,7 @@ func (m *Machine) HasGarbage(cmd raftcmd.CollectGarbage) bool {
 	return false
 }
 
-// Sessions returns the live and expired sessions, sorted by ID.
+// Sessions returns the live and expired sessions of edges and scalers, sorted by ID.
 func (m *Machine) Sessions() []Session {
 	all := make([]Session, 0, len(m.sessions))
 	for _, id := range sortedKeys(m.sessions) {
@@ -171,7 +175,7 @@ func (m *Machine) SessionNamed(name string) (Session, bool) {
 	return m.Session(m.sessionsByName[name])
 }
 
-// Locks returns the held locks, sorted by name.
+// Locks returns the locks that sessions hold, sorted by name.
 func (m *Machine) Locks() []Lock {
 	all := make([]Lock, 0, len(m.locks))
 	for _, name := range sortedKeys(m.locks) {

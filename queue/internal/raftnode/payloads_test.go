@@ -12,16 +12,20 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// The log is retained for the payloads in it, even across a crash. Once most calls have finished, it is
-// compacted and the remaining payloads are copied into the state.
+// The state file only refers to the payloads (call bodies) in the Raft log, so the log is retained for them,
+// even across a crash. Once most calls have finished, it is compacted and the remaining payloads are copied
+// into the state file.
 func TestLogIsRetainedForPayloads(t *testing.T) {
 	t.Parallel()
 	const calls, payloadBytes = 40, 100 << 10
+	// TrailingBytes is how much log is normally kept after a snapshot. Up to MaxPayloadLogBytes are kept for
+	// payloads.
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 64<<10, 64<<20 })
 	payload := func(i uint64) []byte { return bytes.Repeat([]byte{byte(i)}, payloadBytes) }
 	for i := range uint64(calls) {
 		c.mustPropose(acceptCallCommands(i+1, payload(i+1)))
 	}
+	// Payloads are looked up by sequence number, which counts the accepted calls from 1.
 	checkPayloads := func(n *Node, seqs ...uint64) {
 		t.Helper()
 		for _, seq := range seqs {

@@ -13,10 +13,10 @@ import (
 // readTimeout bounds ReadBarrier, regardless of its context.
 const readTimeout = 2 * time.Second
 
-// ReadBarrier waits until View reflects everything committed before the call. It fails with ErrNotLeader or
-// the context's error, and takes at most 2 s.
+// ReadBarrier waits until the state that Node.View exposes reflects everything committed before the call. It
+// fails with ErrNotLeader or the context's error, and takes at most 2 s.
 //
-// The library has no ReadIndex, so this implements it as described in the Raft dissertation: wait until an
+// hashicorp/raft has no ReadIndex, so this implements it as described in the Raft dissertation: wait until an
 // entry of this term is applied (the new leader's barrier), note the commit index, have a majority confirm
 // the leadership, check that the term is unchanged, and wait until the noted index is applied. Only responses
 // to requests sent after the index was noted count as confirmation.
@@ -29,7 +29,9 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	}
 	commitIndex := n.raft.CommitIndex()
 	startedAt := time.Now()
+	// Concurrent readers share one call of Raft's VerifyLeader.
 	check := n.leaderChecks.joinNextCheck()
+	// The pacer delays heartbeats. Suspend that until this read is done.
 	defer n.transport.Pacer.BeginRead()()
 	select {
 	case <-check.done:
@@ -42,6 +44,7 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	if err := n.awaitConfirmation(ctx, period.raftTerm, startedAt); err != nil {
 		return err
 	}
+	// leaderTime also returns false if this node's clock has jumped.
 	_, isLeader := n.leaderTime()
 	if !isLeader || n.raft.CurrentTerm() != period.raftTerm || period.ctx.Err() != nil {
 		return n.notLeaderError()
@@ -70,7 +73,8 @@ func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter tim
 }
 
 // awaitServingPeriod waits until a newly elected leader has applied everything committed before and its clock
-// is trusted, and returns the period in which it then serves.
+// is trusted (a majority of voters agrees with it). It returns the servingPeriod, the part of the term in
+// which the node then serves requests.
 func (n *Node) awaitServingPeriod(ctx context.Context) (*servingPeriod, error) {
 	for {
 		period, changed := n.leadership.currentPeriod()
@@ -103,7 +107,8 @@ func (n *Node) Leader() string {
 }
 
 // IsLeader reports whether this node believes that it is the leader. It may still be applying earlier
-// entries.
+// entries. The result is false while the node has isolated itself from the cluster because a disk write is
+// stalled.
 func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate.isolated.Load() }
 
 // IsServingAsLeader reports whether this node is the leader and has applied everything committed before its term.

@@ -86,12 +86,16 @@ type Cluster interface {
 
 // Peers queries other queue nodes.
 type Peers interface {
+	// Cluster returns the cluster status (leader, members and log indexes) as the node at an API address sees
+	// it.
 	Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error)
 }
 
 // AdminConfig configures an Admin.
 type AdminConfig struct {
-	Name    string // this node's name
+	Name string // this node's name
+	// Node gives access to this node's replicated state and, through its Cluster method, to its cluster
+	// status.
 	Node    Node
 	Cluster Cluster
 	Peers   Peers
@@ -124,6 +128,7 @@ func (a *Admin) Node(
 		resp.LastContactMs = -1
 	}
 	a.config.Node.View(func(m *fsm.Machine) {
+		// The installation ID identifies the cluster.
 		resp.Cluster.Installation = m.InstallationID()
 		unfinished, _, dead := m.CallCounts()
 		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
@@ -166,6 +171,7 @@ func validateMember(m *wire.Member) error {
 	if m.GetName() == "" || len(m.GetName()) > maxNameBytes || strings.ContainsAny(m.GetName(), ",= ") {
 		return fmt.Errorf("%q is no name of a member", m.GetName())
 	}
+	// The routes address is where the other nodes connect to this member's message bus.
 	for _, address := range []string{m.GetRaftAddress(), m.GetApiAddress(), m.GetRoutesAddress()} {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil || host == "" || port == "" || port == "0" || strings.Contains(address, ",") {

@@ -26,7 +26,8 @@ func (s *Server) ReadData(
 	return connect.NewResponse(resp), nil
 }
 
-// addDataWrite adds a write of the /data API to the batch, or refuses it.
+// addDataWrite adds a write of the /data API to the batch of Raft commands that su, one Submit request, is
+// building, or refuses it. opIndex is the position of the write among the request's operations.
 func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opIndex int) error {
 	if reason := su.logFullReason(); reason != "" {
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
@@ -46,6 +47,7 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 	case refusal != nil:
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
 	default:
+		// commandOrigin maps the command's result back to the operation.
 		su.addCommand(write.Command, commandOrigin{firstOp: opIndex, opCount: 1, dataWrite: write})
 	}
 	return nil
@@ -90,7 +92,7 @@ func (s *Server) ReadFile(
 // RunDataSweeper removes expired data until ctx is canceled. It must run while this node is the leader.
 func (s *Server) RunDataSweeper(ctx context.Context) { s.data.RunSweeper(ctx) }
 
-// DataSummary summarizes the stored values and files.
+// DataSummary implements httpapi.Queue. It summarizes the stored values and files.
 func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
 // addFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
@@ -100,8 +102,8 @@ func (su *submission) addFileCommand(opIndex int, c raftcmd.Command, err error) 
 	case err != nil:
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, err.Error())
 	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0:
-		// Some queue node runs a release without the /data API, and the command would make the whole batch
-		// fail.
+		// Version 0 means that some queue node runs a release without the /data API. The command would then
+		// make the whole batch fail.
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
 	default:
 		su.addCommand(c, commandOrigin{firstOp: opIndex, opCount: 1})

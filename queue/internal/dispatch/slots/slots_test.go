@@ -8,10 +8,13 @@ import (
 	"time"
 )
 
-// rotationStart is a time at the start of a rotation interval.
+// rotationStart is a time at the start of a rotation interval. Slots that cannot be divided evenly move on to
+// other edges once per interval.
 var rotationStart = time.Unix(1_800_000_000, 0)
 
-// formatGrants formats grants as "session:slots " pairs, sorted by session.
+// formatGrants formats grants as "session:slots " pairs, sorted by session. A session identifies an edge, and
+// a slot permits it one concurrent call. A grant gives the edge's new total, and is issued only if that
+// changes.
 func formatGrants(grants []Grant) string {
 	slices.SortFunc(grants, func(a, b Grant) int { return int(a.Session) - int(b.Session) })
 	text := ""
@@ -49,8 +52,10 @@ func TestPlanDividesSlotsFairly(t *testing.T) {
 			t.Parallel()
 			var p Pool
 			for _, s := range tt.reports {
+				// ResetShare records the first report of an edge that has just connected.
 				p.ResetShare(s.session, s.held, s.wanted)
 			}
+			// The last argument is the version of the resulting grants, which edges echo in their reports.
 			grants, _ := p.Plan(tt.limit, rotationStart, 1)
 			if got := formatGrants(grants); got != tt.want {
 				t.Errorf("grants %q, want %q", got, tt.want)
@@ -66,6 +71,8 @@ func TestPlanDividesSlotsFairly(t *testing.T) {
 func TestSingleSlotRotates(t *testing.T) {
 	t.Parallel()
 	var p Pool
+	// The arguments are ResetShare(session, held, wanted), Plan(limit, now, version) and
+	// RecordReport(session, held, wanted, version of the last grant applied).
 	p.ResetShare(1, 0, 1)
 	p.ResetShare(2, 0, 1)
 	p.Plan(1, rotationStart, 1)
@@ -274,7 +281,7 @@ func (sim *simulation) checkFairnessUnderLoad(t *testing.T, seed uint64) {
 			t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
 		}
 	}
-	// It may take two rotations until every edge has its share.
+	// It may take two rotations until every edge has its share, so the minimum counts only 38 of the 40.
 	edgeCount, evenShare := len(sim.edges), int(sim.limit)/len(sim.edges)
 	minCalls, maxCalls := 38*evenShare, 40*(evenShare+1)
 	if evenShare == 0 {

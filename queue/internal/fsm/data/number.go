@@ -22,8 +22,8 @@ const (
 	maxExponent = 999
 )
 
-// looksLikeNumber reports whether a value might be a number. Such a value is kept in memory, because a
-// counter operation may read it.
+// looksLikeNumber reports whether a value might be a number. Such a value is kept in memory and not only on
+// disk, because a counter operation may read it while a log entry is applied.
 func looksLikeNumber(value []byte) bool {
 	if len(value) == 0 || len(value) > maxNumberLength {
 		return false

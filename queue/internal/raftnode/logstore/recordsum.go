@@ -10,8 +10,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// recordChecksumKey is the stable store key for the checksums of the snapshot record, the file that holds the
-// latest snapshot's metadata.
+// recordChecksumKey is the key, in Raft's key-value store (raft.StableStore), for the checksums of the
+// snapshot record. That record is the file that holds the latest snapshot's metadata.
 var recordChecksumKey = []byte("slimfaas-snapshots")
 
 // recordChecksum identifies a snapshot record. The record's own checksum detects corruption. This one is
@@ -67,7 +67,8 @@ func (c *ChecksummedLog) writeRecordChecksums(checksums recordChecksums) error {
 	return nil
 }
 
-// VerifyRecord checks the snapshot record against the checksums stored with the log.
+// VerifyRecord checks the snapshot record against the checksums stored with the log, to ensure that it
+// describes the snapshot after which the log was last compacted.
 func (s *SnapshotStore) VerifyRecord() error {
 	valid, err := s.log.readRecordChecksums()
 	if err != nil {

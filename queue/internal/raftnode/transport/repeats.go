@@ -9,13 +9,13 @@ import (
 // RepeatInterval is how often an unchanged commit index is resent to a healthy follower.
 const RepeatInterval = 10 * time.Second
 
-// repeatFilter suppresses repeats in one pipeline. A repeat is an AppendEntries request that has no entries
-// and is identical to the previous one.
+// repeatFilter suppresses repeats in one pipeline, the leader's stream of AppendEntries requests to one
+// follower. A repeat is a request that has no entries and is identical to the previous one.
 //
-// In addition to heartbeats, the library resends the commit index every 50 to 100 ms, which makes up half of
-// an idle cluster's messages. A longer CommitTimeout would also delay the first such request, which a
-// follower needs before it can apply an entry. So the first request goes out on the library's schedule, and
-// only repeats are dropped.
+// In addition to heartbeats, hashicorp/raft resends the commit index every 50 to 100 ms, which makes up half
+// of an idle cluster's messages. Raising that interval (raft.Config.CommitTimeout) would also delay the first
+// such request, which a follower needs before it can apply an entry. So the first request goes out on the
+// library's schedule, and only repeats are dropped.
 type repeatFilter struct {
 	lastPosition   logPosition // of the last request sent
 	sentAt         time.Time   // zero if nothing was sent, or if the last request had entries

@@ -27,7 +27,7 @@ const MaxHandshakes = 64
 type StreamLayer struct {
 	net.Listener
 	advertisedAddr advertisedAddr
-	// lifetime cancels dials when the node stops; the library's interface has no context.
+	// lifetime cancels dials when the node stops; raft.StreamLayer.Dial takes no context.
 	lifetime context.Context
 	// tls is nil without encryption.
 	tls     *tlsconf.Files
@@ -91,6 +91,7 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+		// An optimization that does not change how the connection behaves.
 		conn = socket.WithRawSyscalls(conn)
 		if s.tls == nil {
 			return conn, nil
@@ -112,7 +113,7 @@ func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	host := s.members.DialAddress(address)
 	tcpConn, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
-		return nil, err // the library adds context
+		return nil, err // hashicorp/raft adds context
 	}
 	c := &outgoingConn{Conn: tcpConn, cancelCloseOnStop: context.AfterFunc(s.lifetime, func() { _ = tcpConn.Close() })}
 	if s.tls == nil {

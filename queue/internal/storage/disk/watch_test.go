@@ -7,12 +7,15 @@ import (
 	"time"
 )
 
+// stallLimit is the age above which a write in progress counts as stalled.
 const stallLimit = 3 * time.Second
 
 func TestMonitorDetectsStallPromptly(t *testing.T) {
 	t.Parallel()
 	for writeDelay := time.Duration(0); writeDelay < 3*stallLimit; writeDelay += 50 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
+			// The watch has one writer, which uses Slot(0). The callback's result, false, declines faster
+			// polling.
 			w, stallReports := NewWriteWatch(1), make(chan time.Duration, 100)
 			go w.Monitor(t.Context(), stallLimit, func(oldestAge time.Duration) bool {
 				if oldestAge > stallLimit {
@@ -31,6 +34,8 @@ func TestMonitorDetectsStallPromptly(t *testing.T) {
 	}
 }
 
+// Monitor normally reports once per stallLimit. If the callback returns true (is alarmed), it does so ten
+// times as often.
 func TestMonitorPollsFasterOnlyWhenAlarmed(t *testing.T) {
 	t.Parallel()
 	for keepPolling, wantReports := range map[bool]int32{false: 10, true: 100} {

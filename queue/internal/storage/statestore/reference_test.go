@@ -18,11 +18,16 @@ import (
 
 // The state file stores only references to payloads that are in the Raft log, until that log is compacted.
 func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
+	// Sequential only skips this CPU-heavy test under the race detector; it does not conflict with
+	// t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
+	// The model is a store together with the payloads that it should contain. With true, it has a Raft log.
 	model := newPayloadModel(t, seed, true)
+	// A layer is a write buffer that is flushed to the state file as a whole. A block packs several small
+	// payloads in that file; checkStore returns the number of blocks.
 	layersWithReferences, blocks := 0, 0
 	for i := range 60 {
 		model.commitRandomLayer()
@@ -64,6 +69,7 @@ func newModelWithReference(t *testing.T) (model *payloadModel, payload []byte) {
 	op := fsm.Op{
 		Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, LogLocation: fsm.LogLocation{Index: 1, Offset: 5},
 	}
+	// Log entry 1 is "entry" followed by the payload, which therefore starts at offset 5.
 	if err := errors.Join(model.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), model.store.Commit(1, []fsm.Op{op}),
 		model.store.Flush(1)); err != nil {
 		t.Fatal(err)
@@ -120,6 +126,8 @@ func TestDanglingReferenceIsAnError(t *testing.T) {
 	if err := model.store.Close(); err != nil {
 		t.Fatal(err)
 	}
+	// The 1 is the minimum log index of the state. ErrBehindLog means that the state and the log do not fit
+	// together.
 	if _, err := Open(model.dir, 1, walAdapter{model.log}); !errors.Is(err, ErrBehindLog) {
 		t.Errorf("opening it: %v", err)
 	}
@@ -210,7 +218,9 @@ func TestReadRetriesAfterConcurrentCompaction(t *testing.T) {
 	}
 }
 
-func TestReleasedEntriesAreNotReferenced(t *testing.T) {
+// If a log entry is compacted before its payload is flushed, the flush must store the payload and not a
+// reference.
+func TestCompactedEntriesAreNotReferenced(t *testing.T) {
 	t.Parallel()
 	model := newPayloadModel(t, 1, true)
 	payload := model.randomBytes(1000)

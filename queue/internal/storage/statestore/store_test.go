@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
+// openTestStore opens an empty store that has no minimum log index and no Raft log.
 func openTestStore(t *testing.T) *Store {
 	t.Helper()
 	s, err := Open(t.TempDir(), 0, nil)
@@ -59,7 +60,8 @@ func encodeSnapshot(t *testing.T, s *Store) []byte {
 	return b.Bytes()
 }
 
-// receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at index.
+// receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at the given log index. With
+// an index of 0, a snapshot made for a follower keeps its own.
 func receiveSnapshot(s *Store, r io.Reader, index uint64) error {
 	incoming, err := s.ReceiveSnapshot()
 	if err != nil {
@@ -80,6 +82,7 @@ func TestStateAndPayloadsRoundTrip(t *testing.T) {
 	if loaded.Hash() != m.Hash() || loaded.AppliedIndex() != 2 {
 		t.Fatal("loaded state differs")
 	}
+	// Payloads are looked up by sequence number, which counts the accepted calls from 1.
 	if p, err := s.Payload(1); err != nil || string(p) != "one" {
 		t.Fatalf("payload %q, %v", p, err)
 	}
@@ -139,6 +142,7 @@ func TestDamagedSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 
 	s, receiverMachine := openTestStore(t), fsm.New()
 	commitCall(t, receiverMachine, s, 3, "own")
+	// Damage the header's fields, the state file that follows them, and the checksum at the end.
 	for _, offset := range []int{
 		0, 7, 9, 17, 23, snapshotHeaderSize, snapshotHeaderSize + 4096, len(good) - 5, len(good) - 1,
 	} {

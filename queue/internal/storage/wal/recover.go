@@ -13,6 +13,7 @@ import (
 
 // loadSegments opens and verifies the segments in the directory, and repairs what a crash may have left.
 func (l *Log) loadSegments() error {
+	// Spares are files that an earlier run kept for reuse as new segments.
 	if err := l.removeSpares(); err != nil {
 		return err
 	}
@@ -21,12 +22,14 @@ func (l *Log) loadSegments() error {
 		return fmt.Errorf("listing segments: %w", err)
 	}
 	slices.Sort(paths)
-	recordedNewest, err := l.newestStore.Load()
+	// The first index of the newest segment (0 if none) is also recorded outside the directory, so that the
+	// loss of that file is noticed.
+	savedFirstIndex, err := l.newestStore.Load()
 	if err != nil {
 		return fmt.Errorf("looking up the newest segment: %w", err)
 	}
-	if recordedNewest != 0 && (len(paths) == 0 || filepath.Base(paths[len(paths)-1]) < segmentName(recordedNewest)) {
-		return fmt.Errorf("segment %s of %s: %w", segmentName(recordedNewest), l.dir, ErrMissing)
+	if savedFirstIndex != 0 && (len(paths) == 0 || filepath.Base(paths[len(paths)-1]) < segmentName(savedFirstIndex)) {
+		return fmt.Errorf("segment %s of %s: %w", segmentName(savedFirstIndex), l.dir, ErrMissing)
 	}
 	for i, path := range paths {
 		isNewest := i == len(paths)-1
@@ -37,7 +40,7 @@ func (l *Log) loadSegments() error {
 		if s == nil { // a crash interrupted the creation of this file
 			// The NewestSegmentStore names a segment only after its header is synced. So if it names this
 			// one, the missing header is corruption and not the result of a crash.
-			if recordedNewest != 0 && filepath.Base(path) == segmentName(recordedNewest) {
+			if savedFirstIndex != 0 && filepath.Base(path) == segmentName(savedFirstIndex) {
 				return fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 			}
 			if err := l.removeEmptySegment(path); err != nil {
@@ -65,7 +68,7 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 	}
-	if len(l.segments) > 0 && recordedNewest == 0 {
+	if len(l.segments) > 0 && savedFirstIndex == 0 {
 		return fmt.Errorf("no newest segment is recorded, although %s exists: %w",
 			l.segments[len(l.segments)-1].path, ErrMissing)
 	}
@@ -90,8 +93,8 @@ func (l *Log) saveNewestSegment(segments []*segment) error {
 	if n := len(segments); n > 0 {
 		firstIndex = segments[n-1].firstIndex
 	}
-	recordedNewest, err := l.newestStore.Load()
-	if err == nil && recordedNewest != firstIndex {
+	savedFirstIndex, err := l.newestStore.Load()
+	if err == nil && savedFirstIndex != firstIndex {
 		err = l.newestStore.Store(firstIndex)
 	}
 	if err != nil {
@@ -110,6 +113,8 @@ func readSegment(path string, isNewest bool) (_ *segment, _ []byte, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("reading a segment: %w", err)
 	}
+	// The header holds the magic, the first index and the salt (8 bytes each), then their CRC-32C. The salt
+	// is random, and tells this segment's records from leftovers in a reused file.
 	if len(content) < segmentHeaderSize || [8]byte(content[:8]) != magic ||
 		crc32.Checksum(content[:24], castagnoli) != binary.LittleEndian.Uint32(content[24:]) ||
 		filepath.Base(path) != segmentName(binary.LittleEndian.Uint64(content[8:])) {
@@ -147,6 +152,7 @@ func (l *Log) scanRecords(s *segment, content []byte, isNewest bool) error {
 	if !isNewest {
 		return fmt.Errorf("at %d: %w", s.endOffset, ErrDamaged)
 	}
+	// Records are aligned to 8 bytes. appendOffset is where the append that wrote a record began.
 	for offset := int64(0); offset < int64(len(tail)); offset += 8 {
 		if r, ok := parseRecord(tail[offset:], s.salt); ok && int64(r.appendOffset) > s.endOffset {
 			return fmt.Errorf("at %d, followed by record %d from a later append: %w", s.endOffset, r.index, ErrDamaged)
