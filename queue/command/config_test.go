@@ -12,6 +12,7 @@ import (
 
 func TestParseMembers(t *testing.T) {
 	t.Parallel()
+	// Each member has three ports: Raft, the queue's API, and the routes between the NATS servers.
 	for text, want := range map[string]string{
 		"":                                "",
 		"queue-0=host":                    "queue-0=host:3262:3263:6222",
@@ -123,6 +124,7 @@ func TestCommands(t *testing.T) {
 	if status, _ := runCommand(t, "dance", nil); status != program.ExitUsage {
 		t.Errorf("unknown command: exit status %d", status)
 	}
+	// rejoin needs the ID of the installation (the cluster) as its argument.
 	if status, _ := runCommand(t, "rejoin", nil); status != program.ExitUsage {
 		t.Errorf("rejoin without an ID: exit status %d", status)
 	}

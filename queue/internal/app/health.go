@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// checkHealth is the liveness check. It returns an error if the process should be restarted.
+// checkHealth is the liveness check. It returns an error if the process should be restarted. The bus is the
+// embedded NATS server, and the connection to it is expected to close while the node shuts down (draining).
 func (a *App) checkHealth() error {
 	select {
 	case <-a.busClient.Closed():
@@ -32,7 +33,9 @@ func (a *App) checkReady() error {
 	if err := a.busServer.Ready(); err != nil {
 		errs = append(errs, err)
 	}
+	// Non-voting members count as members too.
 	isMember, _ := a.node.OwnMembership()
+	// A node may vote only once its data directory is known to be complete.
 	mayVote, noVoteReason := a.node.AdmissionStatus()
 	// sinceLeaderContact is negative if this node has never heard from a leader.
 	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {

@@ -13,12 +13,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
+// These tests follow an async call from its submission (the Accept operation) to its final state. An edge is
+// the proxy process that delivers calls to a function's replicas, and a grant is the queue's instruction to
+// an edge to make one delivery attempt.
+
 const (
 	stateWaiting   = wire.CallState_CALL_STATE_WAITING
 	stateCancelled = wire.CallState_CALL_STATE_CANCELLED
 )
 
-// submitCallWith is like submitCall but lets edit change the request. It fails if the call is a duplicate.
+// submitCallWith submits a call of function, after edit has changed the request, and returns the call's ID.
+// It fails the test if the call is refused or is a duplicate (Repeated).
 func (c *cluster) submitCallWith(
 	client wireconnect.QueueServiceClient, function string, edit func(*wire.Accept),
 ) []byte {
@@ -41,6 +46,7 @@ func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 
 func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 	t.Parallel()
+	// A single node, with room for two idempotency keys and three unfinished calls.
 	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.MaxUnfinished = 2, 3 })
 	client := c.clientAs("edge", c.waitForLeader())
 	first := c.submitCallWith(client, "f", withIdempotencyKey("k", 1))
@@ -77,7 +83,9 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
+	// The function f has no retries and one ready replica, f-0.
 	c.putFunction("f", withRetryDelays(), "f-0")
+	// The edge's incarnation (the ID of one process start) is "a", and it accepts 10 attempts at once.
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
 	start := time.Now()
@@ -86,6 +94,7 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 		time.Since(start) > 5*time.Second {
 		t.Errorf("granted after %v: %v", time.Since(start), grant)
 	}
+	// A wait time of 0 returns the call's current state at once.
 	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
@@ -94,9 +103,11 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 		r[1].GetCode() != wire.Code_CODE_CONFLICT {
 		t.Fatalf("results %v", r)
 	}
+	// The last argument is the expected number of attempts.
 	c.waitForFinalState(client, id, stateCancelled, 0)
 }
 
+// A dead letter is a call that has failed permanently. Redriving it queues it again, and purging deletes it.
 func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -199,6 +210,7 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 		}
 		return r.Msg
 	}
+	// KeepResultMs is how long the queue stores the function's response, which the protocol calls Answer.
 	storedID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
 	grant := edge.nextGrant()
 	if !grant.GetKeepResult() {
@@ -207,6 +219,7 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 	if r := getResult(storedID); r.GetCall().GetFinishedUnixMs() != 0 || len(r.GetAnswer()) != 0 {
 		t.Fatalf("while it runs: %v", r)
 	}
+	// Report the attempt's result. Fence is the fencing token that identifies the attempt.
 	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
 		Id: grant.GetId(), Fence: grant.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200,
 		Answer: response,

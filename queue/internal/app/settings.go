@@ -19,8 +19,10 @@ import (
 const settingsPrefix = "QUEUE_"
 
 // Node holds the settings that identify this node, its cluster and its directories. The doc tags in this file
-// are the descriptions that users see. In them, the "bus" is the embedded NATS server, and a "dead" call is
-// one that failed permanently and is kept as a dead letter.
+// are the descriptions that users see. In them, the "bus" is the embedded NATS server, "routes" are the
+// connections between the nodes' NATS servers, and a "dead" call is one that failed permanently and is kept
+// as a dead letter. The queue's clients are edges, which proxy requests, and scalers, which set replica
+// counts.
 type Node struct {
 	Name    string  `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
 	DataDir string  `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
@@ -58,8 +60,8 @@ type Listen struct {
 type Retention struct {
 	// MaxUnfinished limits the waiting and running async calls of all functions together.
 	MaxUnfinished uint64 `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
-	// SharePercent is how much of the queue's capacity one function, or all keyless external callers, may
-	// use.
+	// SharePercent is how much of the queue's capacity one function may use. All external callers without an
+	// API key together get one such share.
 	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
 	// HistoryAge and HistoryCount limit the retention of succeeded and cancelled calls.
 	HistoryAge   time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
@@ -81,6 +83,8 @@ type Retention struct {
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 
+	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
+	// disconnected. A worker is a client that connects to an edge to receive calls.
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
 

@@ -31,6 +31,7 @@ func (s *Service) uncommittedSequenceFloor() uint64 {
 // leader may be a node that was added after the restore and does not know the floor.
 func (s *Service) commitSequenceFloor(ctx context.Context) {
 	for floor := s.uncommittedSequenceFloor(); floor != 0; floor = s.uncommittedSequenceFloor() {
+		// Version2 is the command version that introduced SequenceFloor.
 		if s.allNodesSupport(datafsm.Version2) {
 			_, err := s.proposeCommands(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
 			if err == nil {

@@ -52,11 +52,13 @@ func FuzzParseWrite(f *testing.F) {
 	f.Add("POST", "a", "", "ttl=9223372036854775807", `"1"`, "text/plain", `attachment; filename="a b.txt"`)
 	f.Add("POST", "a", "incrbyfloat", "BY=1.5&ttl=%zz", `*`, "\xff", "filename=\xff\"")
 	f.Fuzz(func(t *testing.T, method, id, counterOp, query, tag, contentType, disposition string) {
+		// Count holds the name of a counter operation, such as "incr", or "" for other writes.
 		r := (&Service{}).newRequest(&wire.DataRequest{
 			Method: method, Table: wire.DataTable_DATA_TABLE_FILES, Id: []byte(id), Count: counterOp, Query: []byte(query),
 			IfMatch: [][]byte{[]byte(tag)}, ContentType: []byte(contentType), ContentDisposition: []byte(disposition),
 			IdempotencyKey: "key",
 		})
+		// The argument is the current time in Unix milliseconds. The write's EndUnixMs is its expiry time.
 		w, err := r.parseWrite(1000)
 		if err != nil {
 			if _, err := r.buildResponse(err); err != nil {
@@ -88,7 +90,9 @@ func TestFileIsInUseWhileReadersAreOpenOrExpected(t *testing.T) {
 			t.Errorf("%s: in use is %t", scenario, got)
 		}
 	}
-	// All calls are for the same file, whose sequence number is 7.
+	// All calls are for the same file, whose sequence number is 7. expectReader keeps the file in use for
+	// readerGracePeriod, so that a reader can arrive. The boolean of endRead is whether the file was read to
+	// its end; if not, the reader is expected to return.
 	tracker.expectReader(7, now)
 	tracker.expectReader(7, now)
 	tracker.beginRead(7)

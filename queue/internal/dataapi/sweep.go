@@ -17,9 +17,9 @@ import (
 const (
 	// minSweepInterval lets items that expire in quick succession share a log entry.
 	minSweepInterval = 100 * time.Millisecond
-	// retryInterval is the delay before the sweeper retries a failed proposal, or checks again whether a
-	// retired file still has readers. A retired file has been replaced or deleted, but its parts are still
-	// stored.
+	// retryInterval is the delay before the sweeper retries a failed Raft proposal, or checks again whether a
+	// retired file still has readers. A retired file has been replaced or deleted, but its content is still
+	// stored. Freeing the file deletes that content.
 	retryInterval = time.Second
 	// maxFilesFreedPerEntry limits the retired files that one log entry frees.
 	maxFilesFreedPerEntry = 64
@@ -27,13 +27,16 @@ const (
 	maxSweepInterval = time.Minute
 )
 
-// RunSweeper removes expired items and frees retired files until ctx is canceled, which must happen when the
-// node loses the leadership. It sleeps while nothing is due to expire.
+// RunSweeper removes expired items (the values and files of the /data API) and frees retired files until ctx
+// is canceled, which must happen when the node loses the leadership. It sleeps while nothing is due to
+// expire.
 func (s *Service) RunSweeper(ctx context.Context) {
 	defer s.longPolls.wakeAll() // lets long polls notice the loss of leadership
 	defer s.nextSweepUnixMs.Store(0)
 	var floorGoroutine sync.WaitGroup
 	defer floorGoroutine.Wait()
+	// After a restore from a backup, the leader also raises the ETag counter to a minimum, the sequence
+	// floor.
 	floorGoroutine.Go(func() { s.commitSequenceFloor(ctx) })
 	var mayHaveReaders bool // edges may resume file reads that they began on the previous leader
 	s.viewState(func(state *datafsm.State) { mayHaveReaders = state.UsedBytes() > 0 })
@@ -42,6 +45,7 @@ func (s *Service) RunSweeper(ctx context.Context) {
 		freeNotBefore = freeNotBefore.Add(readerGracePeriod)
 	}
 	for {
+		// A write signals sweepNow if it needs a sweep before nextSweepUnixMs.
 		s.nextSweepUnixMs.Store(math.MaxInt64) // any change during the sweep triggers another one
 		var timer <-chan time.Time
 		if nextSweepAt := s.sweep(ctx, freeNotBefore); !nextSweepAt.IsZero() {
@@ -83,6 +87,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		freeCount := len(commands)
 		switch {
 		case hasExpiry && nextExpiryUnixMs <= now.UnixMilli():
+			// Expire is the maximum number of items to remove. The pacer sizes it to keep up with the writes.
 			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pacer.nextBatchSize(now)}})
 		case freeCount > 0:
 		case len(retiredFiles) > 0 && (!hasExpiry || nextExpiryUnixMs > now.Add(retryInterval).UnixMilli()):

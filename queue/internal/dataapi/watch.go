@@ -13,10 +13,11 @@ import (
 // maxLongPolls limits the requests that wait for a change.
 const maxLongPolls = 10_000
 
-// awaitChange waits until the item changes or expires, or until the deadline. It returns the current item,
-// which may be unchanged.
+// awaitChange waits until the item under key differs from lastSeen or expires, or until the deadline. It
+// returns the current item, which may be unchanged. If there is none, it returns the zero Item, whose ETag is
+// 0.
 func (s *Service) awaitChange(
-	ctx context.Context, key datafsm.ItemKey, item *datafsm.Item, deadline time.Time,
+	ctx context.Context, key datafsm.ItemKey, lastSeen *datafsm.Item, deadline time.Time,
 ) (datafsm.Item, error) {
 	changed, unregister, ok := s.longPolls.register(key)
 	if !ok {
@@ -24,18 +25,20 @@ func (s *Service) awaitChange(
 		return datafsm.Item{}, newProblemError(data.Busy(detail, time.Second))
 	}
 	defer unregister()
-	if current := s.getItem(key); current.ETag != item.ETag {
+	// The item may have changed before the long poll was registered.
+	if current := s.getItem(key); current.ETag != lastSeen.ETag {
 		return current, nil
 	}
-	if expiresAt := time.UnixMilli(item.ExpiresAtMs); item.ExpiresAtMs != 0 && expiresAt.Before(deadline) {
+	if expiresAt := time.UnixMilli(lastSeen.ExpiresAtMs); lastSeen.ExpiresAtMs != 0 && expiresAt.Before(deadline) {
 		deadline = expiresAt
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
 	case <-changed:
-		// A write that this node has applied is committed, so no read barrier is needed.
-		if current := s.getItem(key); current.ETag != item.ETag && current.ETag != 0 {
+		// A write that this node has applied is committed, so it can be returned without a read barrier,
+		// which confirms that this node's state is up to date.
+		if current := s.getItem(key); current.ETag != lastSeen.ETag && current.ETag != 0 {
 			return current, nil
 		}
 	case <-timer.C:
@@ -90,6 +93,7 @@ func (w *watchSet) register(key datafsm.ItemKey) (changed <-chan struct{}, unreg
 	}, true
 }
 
+// wake notifies the long polls that wait for the item under key.
 func (w *watchSet) wake(key datafsm.ItemKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

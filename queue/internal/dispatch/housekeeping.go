@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// runHousekeeping periodically removes expired state and dead-letters orphaned calls, until ctx ends.
+// runHousekeeping periodically removes expired state and dead-letters orphaned calls (those of deleted
+// functions), until ctx ends. The assigner holds the leader's in-memory queues of calls to deliver.
 func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 	ticker := time.NewTicker(d.config.Limits.HousekeepingInterval)
 	defer ticker.Stop()
@@ -31,12 +32,14 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 }
 
 // expireOrphans dead-letters calls that have waited too long for a function that is no longer in the function
-// table. Both the call's age and the function's absence, as timed by this leader, must have reached
-// OrphanedCallTimeout.
+// table, the list of functions that the scaler publishes. Both the call's age and the function's absence, as
+// timed by this leader, must have reached OrphanedCallTimeout.
 func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.withAssigner(a, func(now time.Time) {
+			// A function in a Kubernetes namespace that the scaler does not watch may still exist, so its
+			// timeout is restarted. storedName is the function's name in the replicated state.
 			a.postponeOrphans(func(storedName string) bool { return d.config.Names.IsUnwatched(m, storedName) }, now)
 			candidates = a.findOrphans(now)
 		})
@@ -54,6 +57,7 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 		}
 	})
 	d.withAssigner(a, func(now time.Time) { a.expireOrphans(expiredIDs, now) })
+	// Wake the goroutine that proposes the assigner's commands to Raft.
 	d.wakeProposer.Send()
 }
 
@@ -120,8 +124,8 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 // purgeExcessDeadLetters proposes one Purge for the function with the most dead letters, and returns how many
 // were deleted. count is 0 if no limit is exceeded or the proposal failed.
 func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
-	// The maximum finish order selects all of the function's dead letters, however recent. Limit restricts
-	// the purge to the oldest.
+	// Calls are numbered in the order in which they finish. The largest MaxFinishOrder therefore selects all
+	// of the function's dead letters, however recent. Limit restricts the purge to the oldest.
 	cmd := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
 	var excess uint64
 	d.config.Raft.View(func(m *fsm.Machine) {

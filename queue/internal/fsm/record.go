@@ -16,7 +16,9 @@ var (
 
 var errMalformedRecord = errors.New("record is malformed")
 
-// encodeMetadata returns the record that is stored under metaKeyMachineMetadata.
+// encodeMetadata returns the record that is stored under metaKeyMachineMetadata. It holds the machine's
+// clock, the last sequence number, the last number in the order of finished calls, the last session ID or
+// lock token, and the sum of the hashes of all payloads ever stored.
 func (m *Machine) encodeMetadata() []byte {
 	b := binary.AppendVarint(make([]byte, 0, 50), m.nowMs)
 	b = binary.AppendUvarint(b, m.lastSeq)
@@ -46,8 +48,9 @@ func estimateCallRecordSize(c *call) int {
 	return n
 }
 
-// appendCall appends the record of c to b. The extras, the uploaded body and externalMarker are optional and
-// have no presence flags: decodeCall detects each of them by the number of bytes that remain.
+// appendCall appends the record of c to b. The extras (fields that few calls need), the uploaded body and
+// externalMarker are optional and have no presence flags: decodeCall detects each of them by the number of
+// bytes that remain.
 func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
 	b = append(b, byte(c.state))
@@ -146,6 +149,8 @@ func decodeCounters(counters *Counters, value []byte) error {
 	return r.checkEnd()
 }
 
+// encodeSession encodes the session of an edge or a scaler with the queue. The session's ID is the record's
+// key.
 func encodeSession(s *Session) []byte {
 	b := appendString(nil, s.Name)
 	b = appendString(b, s.Incarnation)
@@ -183,6 +188,7 @@ func decodeLock(key, value []byte) (Lock, error) {
 	return l, r.checkEnd()
 }
 
+// encodeTime encodes the time of a function's last activity.
 func encodeTime(unixMs int64) []byte { return binary.AppendVarint(nil, unixMs) }
 
 func decodeTime(value []byte) (int64, error) {
@@ -191,6 +197,7 @@ func decodeTime(value []byte) (int64, error) {
 	return t, r.checkEnd()
 }
 
+// encodeOverride encodes a replica count that an operator has set. The function's name is the record's key.
 func encodeOverride(o Override) []byte {
 	return binary.AppendVarint(binary.AppendVarint(nil, int64(o.Replicas)), o.UntilUnixMs)
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// keyring holds an nkey (NATS key) pair for each role.
+// keyring holds an nkey (NATS key) pair for each role, that is, for each type of client, such as edge or
+// scaler.
 type keyring struct {
 	publicKeys map[Role]string
 	keyPairs   map[Role]nkeys.KeyPair
@@ -69,6 +70,7 @@ func startServer(t *testing.T, c Config) *Server {
 // startCluster starts three servers and waits until each is connected to the other two.
 func startCluster(t *testing.T, keys keyring) []*Server {
 	t.Helper()
+	// Routes are NATS's connections between servers.
 	routesAddresses := testkit.FreeAddresses(t, 3)
 	var servers []*Server
 	for i := range 3 {
@@ -84,6 +86,8 @@ func startCluster(t *testing.T, keys keyring) []*Server {
 	return servers
 }
 
+// The scaler publishes function records, which describe one function each, on wire.SubjectRecord. They must
+// reach the edges on every server of the cluster.
 func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
 	t.Parallel()
 	keys := newKeyring(t)
@@ -165,6 +169,7 @@ func TestRepliesReachRequestingRoleInbox(t *testing.T) {
 	keys := newKeyring(t)
 	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
 	queue, _ := keys.connect(t, s.URL(), RoleQueue)
+	// The subject is only an example of a request that the scaler may send and the queue may respond to.
 	if _, err := queue.Subscribe(wire.SubjectDigestRequest, func(m *nats.Msg) {
 		_ = m.Respond([]byte("digest"))
 	}); err != nil {
@@ -239,6 +244,7 @@ func TestOversizedMessagesAreRefusedAtTheClient(t *testing.T) {
 	}
 }
 
+// Lame duck mode is NATS's graceful shutdown, in which the server asks its clients to reconnect elsewhere.
 func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 	t.Parallel()
 	keys := newKeyring(t)

@@ -83,8 +83,8 @@ func TestAllCommandsRoundTrip(t *testing.T) {
 	}
 }
 
-// A node of an older release must be able to read every entry that uses no new feature, and must report the
-// version of any other.
+// A node of an older release must be able to read every entry that uses no new feature. For any other entry,
+// it must return a VersionError. The format version is the entry's first byte.
 func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 	t.Parallel()
 	for _, c := range sampleCommands() {
@@ -93,6 +93,7 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := byte(1)
+		// Each case names the last opcode of the preceding version.
 		switch op := c.opcode(); {
 		case op > opKindCommand:
 			want = 6
@@ -199,7 +200,7 @@ func FuzzDecode(f *testing.F) {
 		if len(commands) == 0 {
 			return
 		}
-		b, err := Decode(AssembleEntry(5, [][]byte{commands})) // AssembleEntry adds a valid checksum
+		b, err := Decode(AssembleEntry(5, [][]byte{commands})) // 5 is an arbitrary timestamp; the checksum is valid
 		if err != nil {
 			return
 		}

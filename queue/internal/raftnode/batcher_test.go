@@ -12,6 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// newProposal returns a proposal (commands that must share one Raft log entry) with commandCount empty
+// commands, which counts as sizeBytes large.
 func newProposal(commandCount, sizeBytes int) *proposal {
 	return &proposal{commands: make([][]byte, commandCount), sizeBytes: sizeBytes, result: make(chan proposalResult, 1)}
 }
@@ -29,6 +31,7 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 		{"split at the byte limit", []*proposal{
 			newProposal(1, maxBytes/2), newProposal(1, maxBytes/2), newProposal(1, 1),
 		}, []int{2, 1}},
+		// The limit, wire.MaxBatchOps, is 1024 commands.
 		{"split at the command limit", []*proposal{
 			newProposal(1000, 10), newProposal(24, 10), newProposal(1, 10),
 		}, []int{2, 1}},
@@ -39,6 +42,7 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
+			// The batcher is never run, so it needs no Node.
 			b := newBatcher(nil)
 			for _, p := range test.queued {
 				if err := b.enqueue(p); err != nil {
@@ -96,6 +100,7 @@ func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
 func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	t.Parallel()
 	growth := &logGrowth{snapshotDue: make(chan struct{}, 1)}
+	// A snapshot is due after 1000 bytes or 100 entries.
 	growth.setSnapshotThresholds(1000, 100)
 	entry := func(sizeBytes int) []*raft.Log { return []*raft.Log{{Data: make([]byte, sizeBytes)}} }
 	isSnapshotDue := func() bool {
@@ -117,6 +122,8 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	for range 40 {
 		growth.add(entry(10))
 	}
+	// Trailing entries are those that the log keeps after a snapshot. The argument is their total size in
+	// bytes.
 	if got := growth.resetAndCountTrailingEntries(250); got != 25 {
 		t.Fatalf("250 trailing bytes of 10-byte entries are %d entries", got)
 	}

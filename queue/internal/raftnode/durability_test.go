@@ -25,7 +25,8 @@ type writeHistory struct {
 	staleReads                                      []string // describes each read that missed an acknowledged write
 }
 
-// record files the write with this ID under its outcome. resp is the node's response to the control command.
+// record stores the write with this ID under its outcome. resp is the node's response to "propose", one of
+// the text commands that a node process accepts on its ControlAddress.
 func (history *writeHistory) record(id uint64, resp string) {
 	history.mu.Lock()
 	defer history.mu.Unlock()
@@ -107,6 +108,7 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 	eventually(t, "equal states", func() bool {
 		distinctHashes := map[string]bool{}
 		for _, n := range nodes {
+			// "hash" returns a hash of the node's state. The ignored result is whether the command was sent.
 			resp, _, err := n.request("hash", time.Second)
 			if err != nil {
 				return false
@@ -126,6 +128,8 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 	}
 }
 
+// checkNodeMatchesHistory checks that n has every acknowledged write, no rejected write, and nothing that was
+// never sent. Each write enqueues one async call, and the "ids" command lists their IDs.
 func checkNodeMatchesHistory(t *testing.T, n *nodeProcess, history *writeHistory) {
 	t.Helper()
 	resp, _, err := n.request("ids", 10*time.Second)
@@ -231,6 +235,7 @@ func sendSignal(t *testing.T, p *nodeProcess, s syscall.Signal) {
 	}
 }
 
+// startProcesses starts a cluster of size nodes, each in its own process. adjustConfig may be nil.
 func startProcesses(t *testing.T, size int, adjustConfig func(*processConfig)) (nodes []*nodeProcess) {
 	t.Helper()
 	dir := t.TempDir()

@@ -3,7 +3,7 @@ package raftnode
 import "errors"
 
 // Errors returned by Propose. All except ErrOutcomeUnknown guarantee that the proposal was not submitted to
-// Raft.
+// Raft ("handed over", in the messages).
 var (
 	// ErrOutcomeUnknown means that the proposal was submitted, but may or may not be committed.
 	ErrOutcomeUnknown = errors.New("outcome unknown: handed over, not known to be committed")

@@ -39,7 +39,7 @@ type servingPeriod struct {
 	raftTerm      uint64
 	ctx           context.Context // done when the period ends
 	cancel        context.CancelFunc
-	clockLease    clockLease
+	clockLease    clockLease // the permission to use this node's wall clock
 	runningDuties sync.WaitGroup
 }
 
@@ -117,15 +117,18 @@ func (l *leadership) startLeading() {
 // serveRaftTerm serves one Raft term, from the initial barrier until the last duty returns.
 func (l *leadership) serveRaftTerm(ctx context.Context) {
 	defer l.setPeriod(nil) // wakes requests in awaitServingPeriod, even if this node never began to serve
+	// The loop repeats after each jump of the wall clock. It ends when the node loses the leadership.
 	for restarted := false; ; restarted = true {
 		raftTerm, ok := l.awaitBarrier(ctx)
 		if !ok {
 			return
 		}
+		// Wait until this node's wall clock can be trusted.
 		lease, ok := l.node.acquireClockLease(ctx)
 		if !ok {
 			return
 		}
+		// The flag means that commands prepared before this lease may carry wrong times.
 		lease.clockWasInDoubt = lease.clockWasInDoubt || restarted
 		l.runDuties(ctx, raftTerm, lease)
 	}
@@ -172,8 +175,8 @@ func (l *leadership) currentPeriod() (*servingPeriod, <-chan struct{}) {
 }
 
 // awaitBarrier waits until everything committed before this term has been applied locally. It advances the
-// applied index to the barrier's, because Raft's internal entries never reach the applier. ok is false if the
-// node lost leadership or ctx ended first.
+// applied index to the barrier's, because Raft's internal entries never reach the applier, which feeds the
+// state machine. ok is false if the node lost leadership or ctx ended first.
 func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
 	for ctx.Err() == nil && l.node.raft.State() == raft.Leader {
 		term = l.node.raft.CurrentTerm()

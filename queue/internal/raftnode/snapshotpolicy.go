@@ -43,7 +43,7 @@ func (g *logGrowth) add(logs []*raft.Log) {
 }
 
 // resetAndCountTrailingEntries resets the counters for a new snapshot, and returns how many entries the log
-// should keep after it: those in its last trailingBytes, but at least MaxAppendEntries.
+// should keep after it: those in its last trailingBytes, but at least enough for one AppendEntries request.
 func (g *logGrowth) resetAndCountTrailingEntries(trailingBytes int64) (trailingEntries uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -63,6 +63,7 @@ func (g *logGrowth) resetAndCountTrailingEntries(trailingBytes int64) (trailingE
 	return max(trailingEntries, transport.MaxAppendEntries)
 }
 
+// reset zeroes the growth since the last snapshot. It keeps the entry sizes and the thresholds.
 func (g *logGrowth) reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -95,6 +96,7 @@ func (n *Node) runSnapshots() {
 func (n *Node) takeSnapshot() error {
 	reloadable := n.raft.ReloadableConfig()
 	reloadable.TrailingLogs = n.applier.logGrowth.resetAndCountTrailingEntries(n.config.TrailingBytes)
+	// Prefer the log store's own count. ok is false for the bolt store, which does not track entry sizes.
 	if entries, ok := n.diskLog.TrailingEntries(n.config.TrailingBytes); ok {
 		reloadable.TrailingLogs = max(entries, transport.MaxAppendEntries)
 	}

@@ -30,14 +30,18 @@ func (n *Node) TransferTo(ctx context.Context, target string) error {
 	return n.transferLeadership(ctx, target)
 }
 
-// transferLeadership is the only caller of Raft's leadership transfer. The transfer waits for the goroutine
-// that replicates to the follower. On an idle leader, transport.Pacer may block that goroutine until the next
-// entry, and Raft rejects entries during a transfer, so the Pacer is suspended meanwhile.
+// transferLeadership transfers leadership to target, or to any voter if target is empty. It returns nil if
+// this node is no longer the leader afterwards, even if Raft reported an error.
+//
+// It is the only caller of Raft's leadership transfer. The transfer waits for the goroutine that replicates
+// to the follower. On an idle leader, transport.Pacer (which delays redundant Raft messages) may block that
+// goroutine until the next entry, and Raft rejects entries during a transfer, so the Pacer is suspended
+// meanwhile.
 func (n *Node) transferLeadership(ctx context.Context, target string) error {
 	startTransfer := n.raft.LeadershipTransfer
 	if target == "" { // Raft might choose a node with a wrong clock, which would transfer the leadership back
-		if verdict := n.compareClocks(); len(verdict.skewed) > 0 && len(verdict.eligibleSuccessors) > 0 {
-			target = verdict.eligibleSuccessors[0]
+		if clocks := n.compareClocks(); len(clocks.skewed) > 0 && len(clocks.eligibleSuccessors) > 0 {
+			target = clocks.eligibleSuccessors[0]
 		}
 	}
 	if target != "" {
@@ -48,6 +52,7 @@ func (n *Node) transferLeadership(ctx context.Context, target string) error {
 		startTransfer = func() raft.Future { return n.raft.LeadershipTransferToServer(raft.ServerID(target), address) }
 	}
 	err := n.awaitFuture(ctx, func() error {
+		// BeginTransfer suspends the Pacer now, and the deferred function that it returns resumes it.
 		defer n.transport.Pacer.BeginTransfer()()
 		return startTransfer().Error()
 	})

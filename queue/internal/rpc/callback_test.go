@@ -28,8 +28,9 @@ func (n *freshlyElectedNode) ReadBarrier(context.Context) error {
 	return nil
 }
 
-// A newly elected leader may know neither the job's run nor the function table yet. If it did not wait for
-// both, the call that reports the end of the run would be lost.
+// A job's callback is an async call that tells a function that a run (one execution of the job) has ended. A
+// newly elected leader may know neither the run nor the function table (the list of all functions) yet. If it
+// did not wait for both, the callback would be lost.
 func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		committed := fsm.New(jobfsm.Kind)
@@ -45,6 +46,7 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 		}
 		id := raftcmd.ID{1}
 		catalog := newJobCatalog(t, map[string]job.Configuration{
+			// The job "write" calls back the path "ended" of the function "notify".
 			"write": {Image: "img:1", JobCallbackFunction: "notify/ended"},
 		})
 		apply(1, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: catalog}})

@@ -51,6 +51,7 @@ func (s *Server) Change(
 				fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
 		}
 	}
+	// An edge's changes are checked against the catalog, the job configurations that the scaler publishes.
 	if role == RoleEdge {
 		s.awaitJobCatalog(ctx)
 	}
@@ -109,13 +110,15 @@ func refusalf(code wire.Code, detail string, args ...any) *wire.OpResult {
 	return &wire.OpResult{Code: code, Detail: fmt.Sprintf(detail, args...)}
 }
 
-// admitJobChange validates a change and fills in the fields that the log entry needs. If both results are
-// nil, the change may be proposed. An error fails the whole request.
+// admitJobChange validates a change and fills in the fields that the log entry needs, such as Callback, the
+// async call that tells a function that a run has ended. If both results are nil, the change may be proposed.
+// An error fails the whole request.
 func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (refusal *wire.OpResult, err error) {
 	switch change := change.GetChange().(type) {
 	case *wire.JobChange_Submit:
 		return s.admitRunSubmission(change.Submit), nil
 	case *wire.JobChange_Cancel:
+		// principalOf returns the caller on whose behalf the edge sent the request.
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
 		}
@@ -154,6 +157,8 @@ func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpRes
 	if refusal != nil {
 		return refusal
 	}
+	// kind is the class of the caller (internal, external or API key holder), which can depend on the job's
+	// namespace.
 	kind, visible := principalOf(submit).classifyForJob(catalog, findJobConfig(catalog, submit.GetJob()))
 	if !visible {
 		return jobNotFound(submit.GetJob())
@@ -222,6 +227,7 @@ func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.O
 	case catalog == nil:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE,
 			"no scaler has said yet which jobs there are; try again in some seconds")
+	// Unavailable, if set, explains why this installation cannot run jobs.
 	case catalog.GetUnavailable() != "":
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", catalog.GetUnavailable())
 	}
@@ -275,7 +281,8 @@ func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Config
 	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
 		return "", configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", jobConfig.GetName(), err)
 	}
-	withDefaults, _ := configuration.Complete() // it was validated when it was written
+	// Complete fills in the defaults and validates the configuration.
+	withDefaults, _ := configuration.Complete() // the error is ignored: it was validated when written
 	return jobConfig.GetName(), withDefaults, nil
 }
 
@@ -320,6 +327,8 @@ func (s *Server) canSeeRun(id []byte, name string, caller principal) (found bool
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			run := state.Run(raftcmd.ID(id))
+			// visibleJobName resolves name to its configuration's name, or to "" if the caller may not see
+			// the job.
 			found = run != nil && visibleJobName(state.Config(), name, caller) == run.GetJob()
 		}
 	})
@@ -465,6 +474,8 @@ func (s *Server) ListJobs(
 	}
 	for _, status := range resp.GetJobs() {
 		fillScheduleDetails(catalog, status.GetSchedules())
+		// Report an invalid callback as one of the job's problems. The callback's function can be looked up
+		// only once this node has received the whole function table.
 		target, err := parseCallbackTarget(catalog, status.GetJob().GetName())
 		if err == nil && target.function != "" && s.config.Table.Synced() {
 			_, err = s.resolveCallbackFunction(target)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// The index must hold the same items as a plain map while it grows and shrinks, with records from a few bytes
-// to half a page.
+// The index must hold the same items as a plain map while it grows and shrinks. It packs records (encoded
+// items) into byte slices called pages, so the records range from a few bytes to half a page.
 func TestIndexMatchesMapModel(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -22,9 +22,12 @@ func TestIndexMatchesMapModel(t *testing.T) {
 			idx.remove(key)
 			delete(want, key)
 		}
+		// The phases alternate every 5000 steps. The key is added in 90% of the steps while growing, and in
+		// 10% while shrinking.
 		if isGrowing := step/5000%2 == 0; random.IntN(10) < 9 == isGrowing {
 			it := Item{Key: key, ETag: uint64(step + 1), ExpiresAtMs: random.Int64N(3) * random.Int64N(1000)}
 			if random.IntN(50) == 0 {
+				// Inline is text that is stored in the record itself, so this makes a large record.
 				it.Inline = strings.Repeat("n", random.IntN(maxPageBytes/2))
 			}
 			idx.add(key, it.encodeRecord())
@@ -39,6 +42,8 @@ func TestIndexMatchesMapModel(t *testing.T) {
 	}
 }
 
+// checkIndex compares idx with want: the keys from startKey on, the keys that have expired by cutoffMs, and
+// the earliest expiry. It also checks that the pages do not waste too much memory.
 func checkIndex(t *testing.T, idx *index, want map[string]Item, startKey string, cutoffMs int64) {
 	t.Helper()
 	var wantKeys, wantExpiring, gotKeys, gotExpiring []string

@@ -1,11 +1,11 @@
 // Package stats implements the pluggable state machine (see fsm.Kind) that stores usage statistics: the
-// calls, replicas and wakes of each function, summed over fixed time buckets called steps. Every event is
-// counted in two ranges, the last hour and the last week, which have different step lengths. Consecutive
-// steps are stored together in a page.
+// calls, replicas and wakes (starts from zero replicas) of each function, summed over fixed time buckets
+// called steps. Every event is counted in two ranges, the last hour and the last week, which have different
+// step lengths. Consecutive steps are stored together in a page.
 //
 // A function's replica count (wire.StatsLevel) applies until the next one is reported. Only the leading
 // scaler may report replica counts, and its time as leader is called its term. A step during which a function
-// slept is all zeros and takes no space, so nothing is written while the system is idle.
+// slept (had no replicas) is all zeros and takes no space, so nothing is written while the system is idle.
 package stats
 
 import (
@@ -33,8 +33,8 @@ const (
 	maxHandoverGapMs = 60_000
 	// maxSamples caps the weight of old measurements, so that a mean adapts to a new release of a function.
 	maxSamples = 1000
-	// maxResourceUsage bounds memory (in bytes) and CPU (in microcores), so that no product with maxSamples
-	// overflows.
+	// maxResourceUsage bounds memory (in bytes) and CPU (in microcores), so that multiplying them by
+	// maxSamples cannot overflow.
 	maxResourceUsage = 1 << 48
 )
 
@@ -64,7 +64,8 @@ func newState() *State {
 // newMeta returns empty global metadata. KeptFrom holds the retention cutoff of each range.
 func newMeta() *wire.StatsBooks { return &wire.StatsBooks{KeptFrom: make([]int64, numRanges)} }
 
-// IsEmpty reports whether the state has no records.
+// IsEmpty reports whether the state has no records. Every stored report records its sender, so it is enough
+// to check the senders.
 func (s *State) IsEmpty() bool { return len(s.meta.GetSenders()) == 0 }
 
 // CleanupCommand implements fsm.KindState. It always returns nil: old steps are dropped by the next report,
@@ -178,6 +179,7 @@ func (s *State) beginTerm(sender uint64, termStart *wire.StatsBeginning, atMs in
 		return
 	}
 	nameHashes := slices.Sorted(slices.Values(termStart.GetFunctions())) // CRC-32 of each existing name
+	// A term's To is 0 unless its scaler reported the end of the term.
 	wasStopped := previousTerm.GetTo() != 0 && atMs-previousTerm.GetTo() > maxHandoverGapMs
 	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
 		if wasStopped {
@@ -210,7 +212,8 @@ func (s *State) setReplicaState(f *function, replicaState *wire.StatsLevel, atMs
 
 // mergeResourceUsage merges new measurements of CPU and memory into the old ones. If the Requested flag is
 // set, the values are a replica's resource requests instead of measurements. Those are never averaged: if
-// either side has the flag, measured replaces old.
+// either side has the flag, measured replaces old. KeepsMemory means that a sleeping replica is paused rather
+// than stopped.
 func mergeResourceUsage(old, measured *wire.StatsUse) *wire.StatsUse {
 	if old.GetRequested() || measured.GetRequested() {
 		old = nil
