@@ -35,6 +35,8 @@ operating a cluster (docs/operations.md; each explains itself with --help):
 // node's CPU time.
 const memProfileRate = 8 << 20
 
+// queueProgram describes the program to the shared command-line runner. Surface lists the public interfaces
+// for compatibility checks. Log and Admin select the log settings and the address of the admin listener.
 var queueProgram = program.Program[Config]{
 	Name: "queue", Usage: usage + operate.Usage(), Run: runNode, Commands: subcommands(), Surface: publicInterface,
 	Log:   func(c *Config) *settings.Log { return &c.Log },
@@ -69,6 +71,7 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
+	// Complete defaults the node's name to the host name.
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// cluster is a set of in-process queue nodes with real Raft, disks, bus and RPC. There is no scaler: tests
-// fill the function table directly.
+// cluster is a set of in-process queue nodes with real Raft, disks, message bus and RPC. There is no scaler
+// to publish the function table (each function's settings and replicas), so tests fill it directly.
 type cluster struct {
 	t *testing.T
 	// An element of nodes is nil once stopNode has stopped that node.
@@ -127,6 +127,7 @@ func (c *cluster) writeSecrets() {
 		c.tokens[role] = hex.EncodeToString(token[:])
 		write("token-"+role, c.tokens[role]+"\n")
 	}
+	// The bus servers of the nodes authenticate to each other with this password.
 	write("routes.password", "between nodes")
 }
 
@@ -174,6 +175,7 @@ func (c *cluster) putFunction(name string, configure func(*function.Specificatio
 		}
 		record := &wire.FunctionRecord{
 			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.functionTableVersion}, Specification: function.Encode(spec),
+			// Wanted is the desired number of replicas.
 			Wanted: int32(len(replicas)),
 		}
 		for _, name := range replicas {
@@ -188,6 +190,7 @@ func (c *cluster) putFunction(name string, configure func(*function.Specificatio
 
 // clientAs returns a client for node that authenticates as role.
 func (c *cluster) clientAs(role string, node *testNode) wireconnect.QueueServiceClient {
+	// Addr returns the addresses of the API listener and the admin listener.
 	address, _ := node.Addr()
 	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(),
 		connect.WithInterceptors(bearerToken(c.tokens[role])))
@@ -253,7 +256,7 @@ func callbackOp(id []byte, function string, success bool) *wire.Op {
 	return &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{Id: id, Function: function, Success: success}}}
 }
 
-// submitCall enqueues an async call and returns its ID.
+// submitCall enqueues an async call, checks that the result has a Raft log index, and returns the call's ID.
 func (c *cluster) submitCall(client wireconnect.QueueServiceClient, function string) []byte {
 	c.t.Helper()
 	id := newID()
@@ -290,7 +293,8 @@ func (c *cluster) waitForFinalState(
 
 // fakeEdge plays the side of the edge (the reverse proxy) on the stream that delivers async calls. It
 // receives grants, each of which assigns it one attempt of a call, and sends back results. A grant's fence is
-// the fencing token of the attempt.
+// the fencing token of the attempt. DeliverUp is any message to the queue, and DeliverDown any message from
+// it.
 type fakeEdge struct {
 	c        *cluster
 	sendMu   sync.Mutex
@@ -301,8 +305,9 @@ type fakeEdge struct {
 }
 
 // attachEdge opens a delivery stream to node. incarnation identifies one start of the edge process, and
-// capacity is how many attempts it accepts at once. The edge sends heartbeats until the test ends or it is
-// cancelled, because on a busy machine a test outlasts the session TTL.
+// capacity is how many attempts it accepts at once. runningAttempts are those that it still has in progress
+// ("holds") from an earlier stream. The edge sends heartbeats until the test ends or it is cancelled, because
+// on a busy machine a test outlasts the time after which the queue expires a silent edge's session.
 func (c *cluster) attachEdge(
 	node *testNode, name, incarnation string, capacity uint32, runningAttempts ...*wire.Held,
 ) *fakeEdge {
@@ -445,7 +450,8 @@ func (e *fakeEdge) expectAck(grant *wire.Grant, code wire.Code) {
 	}
 }
 
-// sendRunningAttempts sends a heartbeat with the full list of attempts that the edge is running.
+// sendRunningAttempts sends a heartbeat with the full list of attempts that the edge is running. Listed marks
+// the heartbeat as one that includes this list.
 func (e *fakeEdge) sendRunningAttempts(runningAttempts ...*wire.Held) {
 	e.c.t.Helper()
 	e.send(&wire.DeliverUp{

@@ -12,16 +12,17 @@ import (
 // entry, to leave space for other proposals.
 const maxBatchCommands = 512
 
-// batch is one proposal of the assigner to the Raft log. Its grants each permit an edge to make one attempt
-// to deliver a call. The Finish commands come first, so that the grants that follow may use the concurrency
-// slots they free.
+// batch is one proposal of the assigner (the leader's in-memory scheduler) to the Raft log. Its grants each
+// permit an edge (a reverse proxy process, represented by its session) to make one attempt to deliver a call.
+// The Finish commands come first, so that the grants that follow may use the concurrency slots they free.
 type batch struct {
 	commands         []raftcmd.Command // one for each element of the slices below, in that order
 	finishedAttempts []*attempt
 	expiredSessions  []*session
 	expiredCalls     []callExpiry
-	uploadDrops      []*trackedUpload
-	grants           []*pendingGrant
+	// uploadDrops are the partly or fully uploaded request bodies that timed out before a call claimed them.
+	uploadDrops []*trackedUpload
+	grants      []*pendingGrant
 }
 
 // nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
@@ -55,6 +56,8 @@ func (a *assigner) nextBatch(now time.Time) batch {
 	drops, commands := a.uploads.takeDrops(maxBatchCommands - len(b.commands))
 	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
+	// Orphan grants are for the calls of long-deleted functions. They start an attempt only so that it can be
+	// finished at once, which turns the call into a dead letter.
 	n = min(len(a.orphanGrants), maxBatchCommands-len(b.commands))
 	b.grants = append(b.grants, a.orphanGrants[:n]...)
 	a.orphanGrants = dropFirst(a.orphanGrants, n)
@@ -70,6 +73,8 @@ func (a *assigner) nextBatch(now time.Time) batch {
 // assignCalls creates up to limit grants for due calls. Functions are served round-robin. Within a function
 // the oldest call goes first, to the least loaded replica and edge.
 func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
+	// Grant nothing until the function table, which holds the functions' settings and replicas, has been
+	// received in full. After that, visit the runnable queues: those that may have a call to grant.
 	if !a.tableSynced {
 		return nil
 	}
@@ -94,6 +99,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 			}
 			continue // the queue becomes runnable again when a slot is released or the function changes
 		}
+		// A worker is a replica that connects to an edge to receive calls. Prefer that edge, to save a hop.
 		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
 			edge = workerEdge
 		}
@@ -152,12 +158,15 @@ func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 
 // onFinishResult handles the result of a Finish command, which matters only if the command was rejected. That
 // happens in two cases. If the call changed state in another way, that change has already ended the attempt.
-// If the command tried to requeue a call that already awaits a callback, the attempt is resumed.
+// If the command tried to requeue a call that already awaits a callback (the function's later report of the
+// result), the attempt continues: it holds a slot again, and its timeout restarts.
 func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time) {
 	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finishCommand == nil {
 		return
 	}
 	att.finishCommand = nil
+	// The edge may still wait for its result to be acknowledged. Fence, the fencing token, identifies the
+	// attempt.
 	if att.resultUnacked && att.session != nil {
 		att.session.send(newResultAck(att.ID, att.Fence, codeStale))
 		att.resultUnacked = false

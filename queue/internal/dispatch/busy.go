@@ -34,8 +34,9 @@ const (
 // that the request is at fault.
 var busyStatuses = []uint32{408, 423, 425, 429, 503}
 
-// isBusyResponse reports whether the result indicates that the function is busy. Without Retry-After, the
-// function's own retry settings take precedence.
+// isBusyResponse reports whether the result indicates that the function is busy. Only a direct HTTP response
+// (TRY_OUTCOME_ANSWERED) can do so, not a result that the function reports later by callback. Without
+// Retry-After, a status for which the function has its own retry settings does not count as busy.
 func (p retryPolicy) isBusyResponse(result attemptResult) bool {
 	if result.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || result.fromCallback ||
 		!slices.Contains(busyStatuses, result.status) {

@@ -23,7 +23,8 @@ const maxNameLength = 253
 var ErrInvalidHello = errors.New(
 	"stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
 
-// Deliver serves the delivery stream of one edge until the stream, the edge's session or this node's
+// Deliver serves the stream on which one edge (a reverse proxy process) is given async calls to deliver. It
+// runs until the stream, the edge's session (its registration in the replicated state) or this node's
 // leadership ends. In the wire protocol, DeliverUp is any message from the edge to the queue, and DeliverDown
 // any message from the queue to the edge. abort must unblock any pending receive or send. It is called once,
 // when an attached stream ends.
@@ -68,6 +69,8 @@ func (d *Dispatcher) Deliver(
 		abort()
 	})
 	unsent, err := d.writeLoop(ctx, a, s, stream, send)
+	// withAssigner runs the function with d.mu held, unless the leadership to which a belongs has ended.
+	// wakeProposer then wakes the goroutine that proposes the assigner's decisions to Raft.
 	d.withAssigner(a, func(now time.Time) { a.detachStream(s, stream, unsent, now) })
 	d.wakeProposer.Send()
 	if err == nil {
@@ -84,7 +87,8 @@ func (d *Dispatcher) sendRedirect(send func(*wire.DeliverDown) error) error {
 	return send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.LeaderRedirect()}})
 }
 
-// attachEdge attaches a new stream to the edge's session, first opening the session if necessary.
+// attachEdge attaches a new stream to the edge's session, first opening the session if necessary. It also
+// returns the assigner, the in-memory scheduler of the current leadership.
 func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assigner, *session, *edgeStream, error) {
 	d.mu.Lock()
 	a, draining := d.assigner, d.draining
@@ -164,8 +168,8 @@ func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, recei
 	}
 }
 
-// writeLoop sends queued items to the edge until the stream ends. unsent holds the items that it took from
-// the queue but did not send.
+// writeLoop sends the items in the stream's outbox to the edge until the stream ends. unsent holds the items
+// that it took from the outbox but did not send.
 func (d *Dispatcher) writeLoop(
 	ctx context.Context, a *assigner, s *session, stream *edgeStream, send func(*wire.DeliverDown) error,
 ) (unsent []outboundItem, err error) {
@@ -205,6 +209,8 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	var function, workload string
 	isLeader := d.withAssigner(a, func(now time.Time) {
 		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
+		// tableName is the name by which edges know the function. Workload is the name.namespace of its
+		// Kubernetes workload, or empty.
 		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 	})
 	if !isLeader {
@@ -219,6 +225,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) {
 			att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
+			// Releasing returns the call to its queue without counting the attempt.
 			a.finishAttempt(att, releasedResult("payload cannot be read"), now)
 		})
 		d.wakeProposer.Send()
@@ -227,6 +234,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	defer d.withAssigner(a, func(now time.Time) { a.markSent(att, now) })
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
+		// Fence is the fencing token that identifies the attempt.
 		Id: att.ID[:], Function: function, Workload: workload, Fence: att.Fence, Replica: att.Replica,
 		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
 		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),

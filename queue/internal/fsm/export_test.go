@@ -18,6 +18,7 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 		add(BucketMeta, metaKeyInstallation, []byte(m.installationID))
 	}
 	add(BucketMeta, metaKeyMachineMetadata, m.encodeMetadata())
+	// The backlog stores waiting calls in a compact form, which expandCall converts to the full one.
 	calls := make([]*call, 0, len(m.callsOutsideBacklog)+m.backlog.callCount)
 	for _, c := range m.callsOutsideBacklog {
 		calls = append(calls, c)
@@ -62,7 +63,8 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	return nil
 }
 
-// DeadLetters yields all dead letters, sorted by function name and then by finish order.
+// DeadLetters yields all dead letters (calls that have failed permanently), sorted by function name and then
+// in the order in which they finished.
 func (m *Machine) DeadLetters() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for _, name := range sortedKeys(m.functions) {
@@ -75,8 +77,9 @@ func (m *Machine) DeadLetters() iter.Seq[Call] {
 	}
 }
 
-// Finished yields the succeeded and cancelled calls that have not been garbage-collected, in finish order,
-// followed by those with a retained response.
+// Finished yields the succeeded and cancelled calls that have not been garbage-collected, in the order in
+// which they finished. The calls whose response is retained for the caller to fetch are kept separately, and
+// follow in no particular order.
 func (m *Machine) Finished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for c := range m.finishedCalls.all() {

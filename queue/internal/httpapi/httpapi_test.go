@@ -22,6 +22,9 @@ func (emptyQueue) ReadState(_ context.Context, read func(*fsm.Machine)) error {
 }
 
 func TestServeStatusAndBody(t *testing.T) {
+	// serveRequest serves "METHOD route?query" as an AskRequest, the form in which an edge (the reverse
+	// proxy) forwards an HTTP request to the queue. "{}" in a route stands for a function name, here one that
+	// does not exist. operator is whether the edge has identified the caller as an operator.
 	serveRequest := func(request string, operator bool) (*wire.AskResponse, error) {
 		method, target, _ := strings.Cut(request, " ")
 		route, query, _ := strings.Cut(target, "?")
@@ -71,8 +74,11 @@ func TestSavingsAddUp(t *testing.T) {
 	}
 	// Requested means that the values are Kubernetes resource requests, not measurements.
 	usage := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
+	// KeepsMemory means that a sleeping replica is paused instead of stopped, so it frees no memory.
 	pausedUsage := &wire.StatsUse{Bytes: usage.GetBytes(), KeepsMemory: true}
 	query := statsQuery{timeRange: statsfsm.Week, nowUnixMs: 2 * weekMs}
+	// The last two arguments are the usage of SlimFaas itself, and whether to list the savings by function
+	// and by namespace.
 	savings := computeSavings(query, []statsfsm.SleepSummary{
 		newSummary("shop", "a", 0, weekMs/10, 2, usage), // saves 1.8 replicas
 		newSummary("new", "b", weekMs/2, 0, 0, usage),   // saves 1 replica, averaged over the week
@@ -85,6 +91,7 @@ func TestSavingsAddUp(t *testing.T) {
 	if len(savings.Functions) != 4 || savings.Namespaces[0].Memory != 1.8e9 || savings.Namespaces[1].Memory != 1e9 {
 		t.Errorf("%+v", savings)
 	}
+	// Basis is the text that explains how the figures were computed.
 	for _, want := range []string{"what others request", "1 of 4 functions", "paused", "itself requests 1 GB"} {
 		if !strings.Contains(savings.Basis, want) {
 			t.Errorf("%q lacks %q", savings.Basis, want)

@@ -12,8 +12,8 @@ import (
 const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. " +
 	"DO NOT USE IN PRODUCTION!"
 
-// slogAdapter forwards the NATS server's log to slog. The server's notices are routine, so they are logged at
-// debug level.
+// slogAdapter forwards the log of the embedded NATS server (the message bus) to slog. The server's notices
+// are routine, so they are logged at debug level.
 type slogAdapter struct {
 	log     *slog.Logger
 	limiter *obs.LogLimiter

@@ -20,7 +20,8 @@ const Version = 6
 // all cluster members are known to support this version.
 const VersionWithCaller = 4
 
-// VersionWithKinds is the first version that supports KindCommand, the command for pluggable state machines.
+// VersionWithKinds is the first version that supports KindCommand, the command for pluggable state machines
+// ("kinds").
 const VersionWithKinds = 5
 
 // VersionWithRewindClock is the first version that supports RewindClock.
@@ -345,7 +346,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 const maxCommandHeaderSize = 1 + binary.MaxVarintLen32
 
 // Decode decodes a Raft log entry. Payloads in the batch alias entry, so the caller must not modify entry
-// while the batch is in use.
+// while the batch is in use. In its error messages, "kind" means an opcode.
 func Decode(entry []byte) (Batch, error) {
 	if len(entry) == 0 {
 		return Batch{}, fmt.Errorf("decoding an empty entry: %w", ErrMalformed)
@@ -545,6 +546,7 @@ func (w *writer) writeOptions(o AcceptOptions) {
 func (r *reader) readOptions() AcceptOptions {
 	return AcceptOptions{
 		NotBeforeUnixMs: r.readInt(), ExpireUnixMs: r.readInt(), ResponseRetentionMs: r.readUint(),
+		// A Hash has the same size as an ID, so readID reads it too.
 		Key: r.readString(MaxIdempotencyKeyBytes), RequestHash: Hash(r.readID()), KeyExpiresUnixMs: r.readInt(),
 		MaxKeys: r.readUint(),
 	}

@@ -7,8 +7,11 @@
 //
 // The comments name the results that package fsm returns for a command that it does not carry out: duplicate
 // (already done), conflict (not possible in the current state), stale (the session or attempt has ended) and
-// full (a limit is reached). A session represents one running edge or scaler process, and is live until it is
-// closed or expires.
+// full (a limit is reached). A session represents one running edge (reverse proxy) or scaler process, and is
+// live until it is closed or expires.
+//
+// An unfinished call is Queued (ready for an attempt), Delayed (not due yet), Running or AwaitingCallback. A
+// dead letter is a call that has failed permanently.
 package raftcmd
 
 import "fmt"
@@ -185,7 +188,8 @@ type OpenSession struct {
 	Name        string
 	Incarnation string // distinguishes restarts of a process that keeps its name
 	Kind        uint8  // a wire.SessionKind: the type of process that opens the session
-	Address     string
+	// Address is the network address that the process advertises. It is stored with the session.
+	Address string
 }
 
 // EndSession ends a session and releases its locks. If Expired is set, the session timed out instead of being
@@ -198,7 +202,7 @@ type EndSession struct {
 }
 
 // AcquireLock grants a lock to a live session if the lock is free or already held by that session. The lock's
-// token is the index of the entry that granted it.
+// fencing token is the index of the entry that granted it.
 type AcquireLock struct {
 	Lock    string
 	Session uint64
@@ -247,7 +251,8 @@ type CollectGarbage struct {
 	Limit uint32
 }
 
-// SetInstallation sets the ID of the installation. Only the first such command has an effect.
+// SetInstallation sets the installation ID, which distinguishes this cluster's data from that of other
+// SlimFaas installations. Only the first such command has an effect.
 type SetInstallation struct{ ID string }
 
 // KindCommand carries a command for a kind, a pluggable state machine (see fsm.Kind). Only the kind's own

@@ -81,17 +81,20 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	if !n.IsLeader() {
 		return nil, 0, n.notLeaderError()
 	}
+	// At LevelHaltLog, the disk is so full that the Raft log must stop growing.
 	if n.disk.Level() >= disk.LevelHaltLog {
 		return nil, 0, ErrDiskFull
 	}
 	if len(commands) == 0 {
 		return nil, 0, nil
 	}
+	// A kind is a pluggable state machine. Its commands may be proposed only if every member knows it.
 	if err := n.checkKindsSupported(commands); err != nil {
 		return nil, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+	// A node that was just elected does not serve as the leader immediately.
 	if err := n.awaitServing(ctx); err != nil {
 		return nil, 0, err
 	}
@@ -267,6 +270,7 @@ func (b *batcher) rejectQueued() {
 
 // commitBatch submits the proposals to Raft as one entry and gives each proposal its results.
 func (b *batcher) commitBatch(batch []*proposal) {
+	// now becomes the timestamp of the entry.
 	now, isLeader := b.node.leaderTime()
 	if !isLeader {
 		b.completeAll(batch, proposalResult{err: b.node.notLeaderError()})

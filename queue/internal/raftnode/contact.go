@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// contactTimes records when this node last exchanged a status with each other member. It is safe for
-// concurrent use.
+// contactTimes records when this node last exchanged status reports with each other member of the Raft
+// cluster. It is safe for concurrent use.
 type contactTimes struct {
 	lastContactAt sync.Map // name → time.Time
 }

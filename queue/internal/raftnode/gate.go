@@ -27,7 +27,8 @@ type admissionGate struct {
 	rejectedLeader atomic.Pointer[Member]
 }
 
-// HandleStatusRequest implements transport.Gate.
+// HandleStatusRequest implements transport.Gate. Nodes exchange status reports in pre-vote requests for term
+// 0, which Raft itself never sends.
 func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
 	return g.node.peers.handleStatusRequest(req)
 }
@@ -37,7 +38,8 @@ func (g *admissionGate) IsMember(id raft.ServerID) bool {
 	return g.node.addresses.suffrageOf(string(id)) != admission.NotMember
 }
 
-// RejectIncoming implements transport.Gate.
+// RejectIncoming implements transport.Gate. It returns a response or an error for a message that must not
+// reach Raft, and nil, nil for any other.
 func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 	messageType, isGated := classifyMessage(message)
 	if !isGated {
@@ -93,6 +95,8 @@ func classifyMessage(message any) (messageType admission.MessageType, isGated bo
 	}
 }
 
+// diskHealth reports whether a write is stalled, and whether the disk is so full that the Raft log must stop
+// growing (LevelHaltLog).
 func (g *admissionGate) diskHealth() admission.DiskHealth {
 	return admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.disk.Level() >= disk.LevelHaltLog}
 }
@@ -112,7 +116,8 @@ func (g *admissionGate) rpcHeader() raft.RPCHeader {
 	}
 }
 
-// CheckCampaign implements transport.Gate. A node with a full disk does not campaign if another could lead.
+// CheckCampaign implements transport.Gate. It returns an error if this node must not ask the given node for
+// its vote. A node with a full disk does not campaign if another could lead.
 func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 	switch {
 	case !g.node.peers.admissionState().MayVote():
@@ -123,7 +128,7 @@ func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 	return g.CheckOutgoing(to)
 }
 
-// CheckOutgoing implements transport.Gate.
+// CheckOutgoing implements transport.Gate. It returns an error if nothing may be sent to the given node.
 func (g *admissionGate) CheckOutgoing(to raft.ServerID) error {
 	g.node.peers.mu.Lock()
 	defer g.node.peers.mu.Unlock()

@@ -3,18 +3,20 @@ package raftnode
 import "time"
 
 const (
-	// maxSequenceFloor caps the sequence floor that chooseSequenceFloor derives from the clock, in case the
-	// clock is far ahead. Sequence numbers serve as the ETags of stored data: a record has 56 bits for one,
-	// and JavaScript clients represent only 53 bits exactly.
+	// maxSequenceFloor caps the sequence floor (the number that new sequence numbers must exceed) that
+	// chooseSequenceFloor derives from the clock, in case the clock is far ahead. Sequence numbers serve as
+	// the ETags of stored data: a record has 56 bits for one, and JavaScript clients represent only 53 bits
+	// exactly.
 	maxSequenceFloor = 1 << 52
 	// fallbackSequenceJump is how far the sequence advances if the clock is not ahead of it.
 	fallbackSequenceJump = 1 << 40
 )
 
 // chooseSequenceFloor returns a number above all sequence numbers that may have been issued after
-// lastSequence and then lost in a restore or recovery, so that no ETag is issued twice. The floor is the
-// current time in microseconds. A queue issues less than one number per microsecond, so the floor exceeds
-// every number issued so far, even those issued after an earlier restore of the same backup.
+// lastSequence and then lost, because the cluster was restored from a backup or recovered from one surviving
+// node. No ETag is then issued twice. The floor is the current time in microseconds. A queue issues less than
+// one number per microsecond, so the floor exceeds every number issued so far, even those issued after an
+// earlier restore of the same backup.
 func chooseSequenceFloor(lastSequence uint64, now time.Time) uint64 {
 	floor := uint64(min(max(now.UnixMicro(), 0), maxSequenceFloor))
 	if floor <= lastSequence {

@@ -13,7 +13,8 @@ const (
 	anonymousCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
 )
 
-// newTwoNamespaceCatalog returns a catalog in which each of two namespaces has a private and a public job.
+// newTwoNamespaceCatalog returns a catalog (the set of all job configurations) in which each of two
+// namespaces has a private and a public job.
 func newTwoNamespaceCatalog(t *testing.T) *wire.JobConfigure {
 	t.Helper()
 	catalog := newJobCatalog(t, map[string]job.Configuration{
@@ -28,8 +29,9 @@ func newTwoNamespaceCatalog(t *testing.T) *wire.JobConfigure {
 }
 
 // As with functions, a caller that is internal by its address is internal only for the jobs of its own
-// namespace. A JobNeighbor lists the caller's namespaces. Its Elsewhere is the caller's kind in all others,
-// and LockedOut denies it access there.
+// namespace. A principal describes a caller by its kind and, optionally, a JobNeighbor that lists the
+// caller's namespaces. JobNeighbor.Elsewhere is the caller's kind in all other namespaces, and LockedOut
+// denies it access there.
 func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	t.Parallel()
 	catalog := newTwoNamespaceCatalog(t)
@@ -65,6 +67,7 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 		for job, want := range map[string]bool{
 			"a-private": c.seesPrivateA, "a-public": true, "b-private": c.seesPrivateB, "b-public": c.seesPublicB,
 		} {
+			// visibleJobName returns "" for a job that the caller may not see.
 			if got := visibleJobName(catalog, job, c.caller) == job; got != want {
 				t.Errorf("%s sees %s: %v", name, job, got)
 			}
@@ -104,6 +107,7 @@ func TestScheduleVisibility(t *testing.T) {
 		{"b-private", internalCaller, "b-private", teamACaller, false},
 		{"b-public", internalCaller, "b-public", teamACaller, false}, // like any anonymous caller
 		{"b-public", anonymousCaller, "b-public", teamACaller, true},
+		// A name without a configuration of its own, such as "rose", uses the default configuration.
 		{job.DefaultConfigurationName, internalCaller, "rose", principal{kind: internalCaller}, true},
 		{"gone", internalCaller, "gone", principal{kind: internalCaller}, true},
 		{"gone", internalCaller, "gone", teamACaller, false}, // the job's namespace is unknown
@@ -113,6 +117,7 @@ func TestScheduleVisibility(t *testing.T) {
 			visibleJobName(catalog, c.requestedName, c.caller)); got != c.want {
 			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.caller, got)
 		}
+		// A schedule that is part of the job's configuration, not created by a caller, is never shown.
 		schedule.Configured = true
 		if c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)) {
 			t.Errorf("the schedule in the configuration of %s is found", c.job)

@@ -21,6 +21,7 @@ func (s *Server) Facts(
 ) (*connect.Response[wire.FactsResponse], error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	// ReadBarrier confirms the leadership and waits until all committed entries are applied.
 	if !r.Msg.GetAllowStale() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
 			return nil, s.toRPCError(err)
@@ -83,9 +84,10 @@ func (s *Server) Demand(
 	return connect.NewResponse(report), nil
 }
 
-// addHealthDetails adds to the report what health checks need: the members, late schedules, whether the data
-// store is full, the functions that have calls in a namespace that is no longer watched, and the counts of
-// dead letters. It adds an entry for each function that has only dead letters.
+// addHealthDetails adds to the report what health checks need: the cluster's members, the job schedules that
+// have become due and not succeeded since, whether the data store is full, the functions that have calls in a
+// Kubernetes namespace that the scaler no longer watches, and the counts of dead letters (permanently failed
+// calls). It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
@@ -107,6 +109,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 		if f.DeadLetters == 0 {
 			continue
 		}
+		// The name under which calls are stored may differ from the function's name in reports.
 		name := s.config.Names.PublicName(f.Function)
 		d := byFunction[name]
 		if d == nil {
@@ -128,6 +131,7 @@ func (s *Server) Heartbeat(
 	if !isLive {
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
+	// NoDemand tells the scaler that no function has unfinished calls.
 	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
 	// LockTaken tells the scaler that another scaler holds the leader lock.

@@ -13,11 +13,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Record tables, in the order in which Load receives them.
+// Record tables, in the order in which Load receives them. A function's history is kept for each Range (the
+// last hour and the last week) as steps, each of which holds the totals of one time interval. A page is a
+// fixed number of consecutive steps.
 const (
 	tableMeta byte = iota
 	tableFunctions
-	tablePages // the pages (groups of time buckets) of Range r are in table tablePages+r
+	tablePages // the pages of Range r are in table tablePages+r
 )
 
 // recordKey is the key of a stored record. Its three fields are encoded in big-endian order.
@@ -76,7 +78,7 @@ func (s *State) encodeRecord(key recordKey) (value []byte, exists bool) {
 	return value, exists
 }
 
-// Load implements fsm.KindState.
+// Load implements fsm.KindState. It restores one stored record.
 func (s *State) Load(key, value []byte) error {
 	if len(key) != encodedKeyLength {
 		return errMalformedRecord
@@ -89,8 +91,8 @@ func (s *State) Load(key, value []byte) error {
 		}
 	case tableFunctions:
 		f := &function{StatsFunction: &wire.StatsFunction{}, id: id}
-		// A function that exists (has a Level, its replica count) must have an interval of existence in
-		// Watched.
+		// Level, the current replica count, is set while the function exists. Watched lists the time
+		// intervals in which it existed, so it cannot be empty then.
 		if proto.Unmarshal(value, f.StatsFunction) != nil || f.Level != nil && len(f.Watched) == 0 {
 			return errMalformedRecord
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// identityCopyKey is the stable store key under which the log keeps a copy of two fields of the data
-// directory's identity file: the directory's ID and its epoch (count of starts). A mismatch with the file
-// shows that one of the two was replaced or rolled back.
+// identityCopyKey is the key in the log's stable store (Raft's key-value store for metadata) that holds a
+// copy of two fields of the data directory's identity file: the directory's ID and its epoch (count of
+// starts). A mismatch shows that either the log or the identity file was replaced or rolled back.
 var identityCopyKey = []byte("slimfaas-directory")
 
 // WriteIdentityCopy stores the directory ID and epoch in the log's stable store.

@@ -36,6 +36,7 @@ func TestMain(m *testing.M) {
 // entryAt returns the log entry at index. It is deterministic, so that all processes see the same log.
 func entryAt(index uint64) raftcmd.Batch {
 	b := raftcmd.Batch{NowUnixMs: int64(index)}
+	// Open an edge's session (Kind 1). Its ID is 1, and the grants below assign their attempts to it.
 	if index == 1 {
 		b.Commands = append(b.Commands, raftcmd.OpenSession{Name: "edge", Incarnation: "a", Kind: 1})
 	}
@@ -51,7 +52,8 @@ func entryAt(index uint64) raftcmd.Batch {
 			b.Commands = append(b.Commands, raftcmd.Grant{ID: callIDAt(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
 		}
 		if index > 30 {
-			// varies the outcome; the fifth one returns the call to the queue
+			// Use a different outcome for each call; the fifth returns the call to the queue. Fence is the
+			// index of the entry that granted the attempt, 3 entries after the call was accepted.
 			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i)
 			b.Commands = append(b.Commands, raftcmd.Finish{
 				ID: callIDAt(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50,
@@ -75,8 +77,10 @@ func callIDAt(index, i uint64) (id raftcmd.ID) {
 	return id
 }
 
-// applyUntilKilled applies entries from where the store left off, and prints each committed or flushed index.
+// applyUntilKilled applies entries from where the store left off, and prints each index as committed (passed
+// to the store, possibly only in memory) or flushed (written to the file).
 func applyUntilKilled(dir string, out io.Writer) error {
+	// Require no minimum index. Without a Raft log to refer to, the store keeps all payloads in its file.
 	s, err := Open(dir, 0, nil)
 	if err != nil {
 		return err
@@ -266,6 +270,7 @@ func TestFlippedBitIsDetected(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// 1 is the sequence number of the only call.
 		payload, payloadErr := s.Payload(1)
 		_, loadErr := fsm.Load(s.DurableIndex(), s.ForEachRecord)
 		if i == 0 && (!errors.Is(payloadErr, ErrDamaged) || payload != nil || loadErr != nil) {

@@ -8,9 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// seqMap maps sequence numbers to values, which may be nil. The numbers are mostly close together, so it
-// stores them in pages of consecutive numbers; a plain map was four times slower and needed sorting. The zero
-// value is an empty map.
+// seqMap maps the sequence numbers that serve as record keys to values, which may be nil. The numbers are
+// mostly close together, so it stores them in pages of consecutive numbers; a plain map was four times slower
+// and needed sorting. The zero value is an empty map.
 type seqMap struct {
 	pages         map[uint64]*seqPage // by seq/valuesPerPage
 	cachedPage    *seqPage            // most recently used page
@@ -20,7 +20,7 @@ type seqMap struct {
 
 const (
 	valuesPerPage = 64
-	// seqPageBytes estimates the memory of a page.
+	// seqPageBytes estimates the memory of a page: a 24-byte slice header for each value, plus overhead.
 	seqPageBytes = valuesPerPage*24 + 64
 	// pageLogPositionsBytes estimates the memory of a page's logPositions array.
 	pageLogPositionsBytes = valuesPerPage * 16

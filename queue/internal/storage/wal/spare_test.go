@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Files of obsolete segments are reused, and their old content is never read.
+// Files of obsolete segments are kept as spares and reused for new segments, and their old content is never
+// read.
 func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
@@ -38,6 +39,7 @@ func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 		log.expectRecords(first, data...)
 	}
 	appendLargeRecords(8) // one file each
+	// Remove records 1 to 6.
 	if err := log.TruncateFront(6); err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +99,7 @@ func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 			t.Fatalf("%v, of a used file: %t", err, s.reused)
 		}
 		_ = s.file.Close()
+		// newestStore remembers, outside the segment files, the first index of the newest segment.
 		log.newestStore.first = savedNewestIndex
 		log.reopen()
 		log.expectRecords(3, largeRecord)
@@ -124,6 +127,7 @@ func BenchmarkAppend(b *testing.B) {
 				index := uint64(0)
 				appendOne := func() {
 					index++
+					// Append takes a list of records, each of which is a list of byte slices to concatenate.
 					if err := l.Append(index, [][][]byte{{data}}); err != nil {
 						b.Fatal(err)
 					}
