@@ -79,6 +79,7 @@ func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.AppliedIndex(), CommitIndex: n.CommitIndex(),
 	}
 	status.LeaderApi = n.apiAddressOf(status.GetLeader())
+	// Only members whose clocks are too far off to lead are listed, so the others report a skew of 0.
 	clockSkews := n.SkewedClocks()
 	for _, m := range n.Members() {
 		member := memberToWire(m)

@@ -15,11 +15,13 @@ import (
 // reach, unless QUEUE_INSECURE is set.
 func (a *App) openTLS() (err error) {
 	c := a.config
-	// The result is nil if the secrets directory has no certificates.
+	// The result is nil if the secrets directory has no certificates. Otherwise this node's certificate must
+	// contain both the queue role and the node's name.
 	a.tlsFiles, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
 	if err != nil || a.tlsFiles != nil {
 		return err
 	}
+	// The bus is the embedded NATS server, and routes are its connections to the other queue nodes.
 	listeners := []struct{ name, address string }{{"raft", c.RaftAddress}, {"API", c.APIAddress}, {"bus", c.BusAddress}}
 	if a.secrets.routesPassword != "" { // with a password, even a single node listens for bus routes
 		listeners = append(listeners, struct{ name, address string }{"routes", c.RoutesAddress})
@@ -45,6 +47,8 @@ type linkTLSConfigs struct {
 	api, busClients, busRoutes, tablePull *tls.Config
 }
 
+// tlsConfigs returns the configuration of each link. The names passed to Server, Client and Mesh (which is
+// both server and client) are those that a peer's certificate may have: a role or a node name.
 func (a *App) tlsConfigs() linkTLSConfigs {
 	if a.tlsFiles == nil {
 		return linkTLSConfigs{}
@@ -64,6 +68,7 @@ func (a *App) memberNames() []string {
 	for _, m := range a.config.Members {
 		names = append(names, m.Name)
 	}
+	// A TLS handshake can begin before the Raft node is open, and n is nil then.
 	if n := a.openedNode.Load(); n != nil {
 		for _, m := range n.Members() {
 			if !slices.Contains(names, m.Name) {

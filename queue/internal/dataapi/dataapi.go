@@ -68,7 +68,8 @@ type Service struct {
 	longPolls watchSet
 	// readers keeps the parts of replaced or deleted files from being freed while edges read them.
 	readers readerTracker
-	pacer   expiryPacer
+	// pacer decides how quickly expired items are removed.
+	pacer expiryPacer
 
 	lastRefusedWrite atomic.Pointer[refusedWrite] // the last write refused for lack of capacity
 
@@ -149,6 +150,7 @@ func (r *dataRequest) buildResponse(err error) (*wire.DataResponse, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	// Answer is the recorded HTTP response.
 	return &wire.DataResponse{Answer: r.w.Response, File: r.file}, nil
 }
 
@@ -223,6 +225,8 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 		s.longPolls.wakeAll()
 	}
 	for i := range changes {
+		// TopicKind marks the changes of all pluggable state machines. The switch picks those of the /data
+		// API.
 		if changes[i].Topic != fsm.TopicKind {
 			continue
 		}

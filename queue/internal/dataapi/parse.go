@@ -36,6 +36,8 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
 		return nil, jsonStringError(data.MissingBy)
 	}
+	// A POST without an ID gets a random one. The idempotency key is tied to the ID as it was sent, so that a
+	// retry matches the first request.
 	requestedID := r.itemID
 	if r.itemID == "" && r.GetMethod() == http.MethodPost && r.GetCount() == "" {
 		var random [16]byte
@@ -60,6 +62,7 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
 		// Digest identifies the idempotency key, and Request detects its reuse for a different write.
+		// EndUnixMs is when the key expires.
 		w.Key = &wire.DataKey{
 			Digest: digestOf(r.GetTable(), r.GetNamespace(), requestedID, key),
 			Request: digestOf(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
@@ -77,6 +80,7 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 
 // parseTTLMode reads whether ttl applies to every write of a counter, or only to the one that creates it.
 func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
+	// The parameter is ttlMode, but the keys of r.query are in lower case.
 	switch strings.ToLower(r.query["ttlmode"]) {
 	case "", "reset":
 		return nil
@@ -101,6 +105,7 @@ func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 	if !isValidEncoding(encoding) {
 		return badRequestf("Content-Encoding is a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
 	}
+	// The encoding is stored as a parameter of the content type.
 	w.ContentType = joinEncoding(w.GetContentType(), encoding)
 	return nil
 }
@@ -111,6 +116,8 @@ func digestOf(values ...any) []byte {
 	return sum[:digestBytes]
 }
 
+// bodyHash returns the SHA-256 of the request body. The body of a large file is not in the request: it was
+// stored in parts beforehand, and GetUpload describes it.
 func (r *dataRequest) bodyHash() []byte {
 	if r.GetUpload() != nil {
 		return r.GetUpload().GetHash()

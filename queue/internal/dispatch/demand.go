@@ -15,7 +15,8 @@ import (
 // unfinished calls each function has. The remainder of a bus message is ample for the other fields.
 const maxReportBytes = wire.MaxBusMessage - 4<<10
 
-// updateCounts updates a queue's call counts for a state transition.
+// updateCounts updates a queue's call counts for a call's state transition. A count that reaches or leaves
+// zero makes the next demand report urgent.
 func (a *assigner) updateCounts(q *functionQueue, c fsm.Change) {
 	oldCounts := q.counts
 	if counter := q.counts.counterFor(c.PreviousState); counter != nil && *counter > 0 {
@@ -46,6 +47,7 @@ func (a *assigner) takeDemand(includeUnchanged bool, now time.Time) []*wire.Func
 		}
 		q.countsChanged = false
 		demands = append(demands, q.currentDemand(now))
+		// The queue is obsolete if it is empty and its function no longer exists.
 		if q.isObsolete() {
 			delete(a.queues, name)
 		}
@@ -77,10 +79,12 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 		// Waiting counts the delayed calls, and Awaiting those that await a callback.
 		Waiting: q.counts.delayed,
 	}
+	// NextTryInMs is the time until the earliest delayed call may be attempted.
 	if dueAtMs, ok := q.nextDueTime(); ok {
 		d.HasNextTry = true
 		d.NextTryInMs = uint64(max(0, dueAtMs-now.UnixMilli()))
 	}
+	// Add the effective concurrency limit, if busy responses from the function have lowered it.
 	q.addThrottleInfo(d, now)
 	return d
 }

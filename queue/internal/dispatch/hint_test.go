@@ -7,6 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// Scalers hold locks in the queue through their sessions. The assigner keeps the log index of a lock's
+// release in overrideOrLockChangedIndex until the scalers are notified; 0 means that there is nothing to
+// notify them of.
 func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 	t.Parallel()
 	for scenario, releaseCommand := range map[string]func(session uint64) raftcmd.Command{

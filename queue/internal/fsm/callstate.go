@@ -8,7 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// callState holds calls, their functions, uploads and idempotency keys.
+// callState holds async calls, their functions, their idempotency keys, and uploads, which are large request
+// bodies that are stored in parts before their call is accepted.
 type callState struct {
 	lastFinishOrder uint64 // highest call.finishOrder assigned so far
 
@@ -32,7 +33,7 @@ type callState struct {
 
 	idempotencyKeys   map[keyDigest]keyRecord
 	keysByExpiry      priority.Heap[keyExpiry]
-	secondaryKeyCount int // number of idempotencyKeys with keyRecord.isSecondary set
+	secondaryKeyCount int // number of idempotencyKeys that another caller had used first
 
 	loadedFinishedCalls []*call // used only by Load: finished calls that are not yet in any list
 
@@ -51,14 +52,15 @@ func newCallState() callState {
 	}
 }
 
-// function holds the per-function state: its interned name, counters, usage and dead letters.
+// function holds the per-function state: its interned name, counters, usage and dead letters (calls that have
+// failed permanently).
 type function struct {
 	name        string
 	number      uint32 // index into functionsByNumber; may differ between nodes
 	counters    Counters
 	usage       Usage
 	deadLetters callList
-	dirty       bool // the counters must be written at the end of the entry
+	dirty       bool // the counters must be written once the current log entry is applied
 }
 
 // call is the in-memory state of a call that is not in the backlog. The payload stays in the store. Times are
@@ -66,10 +68,11 @@ type function struct {
 type call struct {
 	previous, next *call // neighbors in the callList that holds the call
 
-	function        *function
-	attempt         *attempt
-	extras          *callExtras // nil for most calls
-	lastError       string
+	function  *function
+	attempt   *attempt
+	extras    *callExtras // nil for most calls
+	lastError string
+	// seq is the sequence number assigned on acceptance, and the key of the call's record in the store.
 	seq             uint64
 	finishOrder     uint64 // 1 for the first call that finished, and so on; 0 while unfinished
 	enqueuedAtMs    int64
@@ -83,7 +86,7 @@ type call struct {
 	payloadSize     uint32
 	storedHash      uint64 // hash of the stored record, which is subtracted from the state hash when it changes
 	state           State
-	dirty           bool // the record must be written at the end of the entry
+	dirty           bool // the record must be written once the current log entry is applied
 	isDropped       bool // garbage-collected or purged, so the record must not be written again
 	isExternal      bool // sent by an external caller without an API key
 }
@@ -109,6 +112,8 @@ type callExtras struct {
 	uploadedBody        *Body // nil if there is no uploaded body, or it has been removed
 }
 
+// applyCallCommand applies c as part of the log entry that a is applying. handled is false if c is not a
+// command for calls or uploads.
 func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.Accept:
@@ -136,6 +141,8 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	}
 }
 
+// loadCallRecord loads the stored record in op into m. handled is false if its bucket is not part of
+// callState.
 func loadCallRecord(m *Machine, op Op) (handled bool, err error) {
 	switch op.Bucket {
 	case BucketPayload: // payloads stay in the store; only their combined hash is loaded, with the metadata
@@ -183,7 +190,7 @@ func (m *Machine) loadCall(op Op) error {
 	m.updateUnfinishedUsage(c, 0, c.state)
 	m.addRequestUsage(c)
 	m.unfinishedOutsideBacklog.pushBack(c)
-	m.moveToBacklog(c)
+	m.moveToBacklog(c) // only if c has not changed since it was accepted
 	return nil
 }
 
@@ -201,10 +208,11 @@ func (a *applier) flushCalls() {
 	for _, c := range a.dirtyCalls {
 		c.dirty = false
 		if !c.isDropped {
+			// The key is the encoded c.seq. Both key and record are allocated from the applier's arena.
 			key, record := a.arenaNumberKey(c.seq), appendCall(a.allocBytes(estimateCallRecordSize(c)), c)
 			a.putRecord(BucketCall, key, record)
 			a.updateCallHash(c, key, record)
-			a.moveToBacklog(c)
+			a.moveToBacklog(c) // only if c has not changed since it was accepted
 		}
 	}
 	for _, f := range a.dirtyFunctions {

@@ -26,7 +26,7 @@ func newScheduleDesc(name, help string) *prometheus.Desc {
 
 // A run is one execution of a job. For each job, the exported series satisfy accepted + fired = succeeded +
 // failed + cancelled + queued + running, where accepted runs were requested by callers and fired runs were
-// started by schedules.
+// started by schedules. A "place" in the help texts is one of the job's concurrency slots.
 var (
 	runsAccepted          = newJobDesc("slimfaas_job_accepted_total", "Runs that requests have asked for.")
 	runsStartedBySchedule = newJobDesc("slimfaas_job_fired_total", "Runs that schedules have started.")
@@ -113,6 +113,8 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 		}
 		out <- prometheus.MustNewConstMetric(runsQueued, prometheus.GaugeValue, float64(c.queued), name)
 		out <- prometheus.MustNewConstMetric(runsRunning, prometheus.GaugeValue, float64(c.running), name)
+		// Started counts the runs whose first attempt has begun, and TotalWaitMs sums how long they waited
+		// for it.
 		out <- prometheus.MustNewConstSummary(runWaitSeconds, c.Started, float64(c.TotalWaitMs)/1000, nil, name)
 	}
 	for i := range s.schedules {
@@ -122,6 +124,8 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 			continue // not expected, because the definition was validated before it was stored
 		}
 		overdueSeconds := 0.0
+		// Check validates the schedule and returns its parsed cron expression, whose text is
+		// schedule.Schedule.
 		if cronSchedule, err := schedule.Check(); err == nil && !sched.isLastRunActive {
 			if nextDueAt := cronSchedule.Next(time.UnixMilli(sched.lastSuccessDueUnixMs)); !nextDueAt.IsZero() {
 				overdueSeconds = max(0, now.Sub(nextDueAt).Seconds())

@@ -27,9 +27,9 @@ func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	}
 	appliedIndex := n.AppliedIndex()
 	if n.applier.failed.Load() {
-		return nil, errNodeFailed // a failed node's state must not be backed up
+		return nil, errNodeFailed // a node's state must not be backed up after a fatal error
 	}
-	snapshot, err := n.store.Snapshot(statestore.ForBackup) // waits for the disk only
+	snapshot, err := n.store.Snapshot(statestore.ForBackup) // needs no context, because it waits only for the local disk
 	if err != nil {
 		return nil, fmt.Errorf("making a snapshot: %w", err)
 	}

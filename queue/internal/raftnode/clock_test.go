@@ -14,7 +14,8 @@ import (
 
 const day = 24 * time.Hour
 
-// voterReadings returns the clock readings of voters named "a", "b" and so on, with the given offsets.
+// voterReadings returns the clock readings of voters named "a", "b" and so on. Each offset is how far that
+// voter's clock is ahead of the observing node's.
 func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	for i, offset := range offsets {
 		readings = append(readings, clockReading{name: string(rune('a' + i)), isVoter: true, offset: offset})
@@ -22,6 +23,8 @@ func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	return readings
 }
 
+// A skewed clock is too far from the trusted clocks for its node to lead. The state clock, or "the state" in
+// the case names, is the time recorded in the replicated state machine.
 func TestFindSkewedClocks(t *testing.T) {
 	t.Parallel()
 	type skews = map[string]time.Duration
@@ -83,6 +86,8 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 func TestPeerWithoutReportedTimeHasZeroOffset(t *testing.T) {
 	t.Parallel()
 	var clocks peerClocks
+	// The peer reports no time (0), in response to a request sent just now. The round trip may take up to a
+	// second.
 	clocks.record("old", 0, time.Now(), time.Second)
 	if sample, known := clocks.get("old"); !known || sample.offset(time.Now()) != 0 {
 		t.Errorf("sample %+v, known: %t", sample, known)
@@ -137,11 +142,12 @@ func (c *clockCluster) failIfStateClockRunsAhead() {
 func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, 0, 0, 0)
-	c.waitForAdmission()
+	c.waitForAdmission() // until every node may vote
 	c.failIfStateClockRunsAhead()
 	for i, jump := range []time.Duration{30 * day, -day} {
 		oldLeader := c.waitForLeader()
 		n := c.nodes[oldLeader]
+		// The eligible successors are the other voters that are reachable and whose clocks are trusted.
 		eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().eligibleSuccessors) == 2 })
 		c.setClockOffset(oldLeader, jump)
 		if err := n.ReadBarrier(t.Context()); err == nil {
@@ -214,7 +220,7 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 	}
 }
 
-func TestLogFullNamesTheDisk(t *testing.T) {
+func TestLogFullReasonNamesTheNodeWhoseDiskIsFull(t *testing.T) {
 	t.Parallel()
 	var used atomic.Int64
 	n := newCluster(t, 1, func(config *Config) {
@@ -222,6 +228,7 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 			return disk.Space{UsedPercent: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	}).nodes[0]
+	// With the default limits, the Raft log stops growing when the disk is 95 % full.
 	for _, step := range []struct {
 		usedPercent int64
 		want        string

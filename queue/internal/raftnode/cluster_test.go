@@ -95,7 +95,8 @@ func (c *cluster) kill(i int) {
 	})
 }
 
-// waitForLeader waits for a leader that has caught up, and returns its index.
+// waitForLeader waits for a leader that has caught up with the log and is serving, and returns its position
+// in c.nodes.
 func (c *cluster) waitForLeader() int {
 	c.t.Helper()
 	leaderIndex := -1

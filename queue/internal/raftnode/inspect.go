@@ -46,7 +46,7 @@ type Report struct {
 	// StateIndex is the last entry in State.
 	StateIndex uint64
 	// Problems lists the reasons why a node would reject the directory, and notes if the leader had not
-	// finished filling it. If an entry is corrupt, State ends before that entry.
+	// finished copying the cluster's data into it. If an entry is corrupt, State ends before that entry.
 	Problems []error
 }
 
@@ -73,6 +73,7 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *Report, err error) {
 	if r.LogFileBytes, err = logSizeOnDisk(dir); err != nil {
 		return nil, err
 	}
+	// describeLog fills in the report's term, vote, log range, snapshots and membership.
 	if err := r.recordIfDamaged(dataDir.describeLog(r)); err != nil {
 		return nil, err
 	}
@@ -91,7 +92,9 @@ func (r *Report) recordIfDamaged(err error) error {
 	return err
 }
 
-// findProblems checks the directory's identity and snapshot record.
+// findProblems checks the directory's identity file against the copy that is stored with the Raft log, and
+// the record that describes the latest snapshot against its checksums. It also reports if the leader was
+// still copying data into the directory (IsRefilling).
 func (d *offlineDir) findProblems() (problems []error) {
 	add := func(err error) {
 		if err != nil {

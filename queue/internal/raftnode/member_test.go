@@ -33,6 +33,8 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 	leader := c.nodes[c.waitForLeader()]
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
+	// Version is a hash of the membership, and a change must name the version that it is based on. Pending
+	// means that the membership may not be committed yet.
 	initial := leader.Membership()
 	if len(initial.Members) != 3 || initial.Version == 0 || initial.Pending {
 		t.Fatalf("%+v", initial)
@@ -94,6 +96,8 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	}
 	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	eventually(t, "the entry on the new node", func() bool { return n.AppliedIndex() >= leader.AppliedIndex() })
+	// IsNewNode in the identity file records that the node was added, as opposed to replacing a voter's lost
+	// directory.
 	identity, found, err := disk.ReadIdentity(config.Dir)
 	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)

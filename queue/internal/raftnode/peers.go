@@ -38,8 +38,9 @@ const (
 	peersFile = "peers"
 )
 
-// peers exchanges status reports with the other members. It feeds them to package admission and carries out
-// the resulting decisions. The membership comes from addressResolver.currentMembers.
+// peers exchanges status reports with the other members. It feeds them to package admission, which decides
+// whether this node's data directory can be trusted enough for the node to vote, and carries out the
+// resulting decisions. The membership comes from addressResolver.currentMembers.
 type peers struct {
 	node       *Node
 	contacts   contactTimes
@@ -72,6 +73,7 @@ func newPeers(n *Node) *peers {
 	if err != nil {
 		return p
 	}
+	// FormerPeers holds the records from before the restart, until their nodes turn out to be members.
 	if err := json.Unmarshal(raw, &p.admission.FormerPeers); err != nil {
 		n.log.Warn("failed to read the saved peer records; they will be rebuilt", "err", err)
 	}
@@ -152,6 +154,7 @@ func (p *peers) filePath() string { return filepath.Join(p.node.config.Dir, peer
 func (p *peers) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
+	// Incarnation is a random ID that changes with each start of the process.
 	s := admission.Status{
 		ClusterID: n.clusterID(), State: p.admissionState().String(), DiskUsedPercent: space.UsedPercent,
 		DiskLevel: uint8(n.disk.Level()),
@@ -159,6 +162,7 @@ func (p *peers) ownStatus() admission.Status {
 		KindVersions: kindVersions(),
 	}
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
+	// r is nil until Raft is running.
 	if r := n.addresses.raft.Load(); r != nil {
 		s.Progress = admission.Progress{Term: r.CurrentTerm(), CommitIndex: r.CommitIndex()}
 	}
@@ -170,6 +174,7 @@ func (p *peers) ownStatus() admission.Status {
 // field carries the status as JSON.
 func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
 	ownStatus := p.ownStatus()
+	// Tell the requester its role, such as voter, in this node's latest membership.
 	ownStatus.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
 	var peerStatus admission.Status
 	if err := json.Unmarshal(req.Addr, &peerStatus); err == nil {
@@ -184,10 +189,12 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 			if peerStatus.IsOtherCluster(ownStatus) && peerStatus.Address != "" && adm.IsOnlyMember() {
 				// This node may have lost its directory and bootstrapped a cluster of its own. The peer's
 				// cluster then ignores it, so no message from that cluster's leader will reveal the mistake.
-				// Query the peer instead.
+				// Query the peer instead, by recording it as a leader that the gate (the filter for Raft
+				// messages) has rejected.
 				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: peerStatus.Address})
 				p.recheckMembership.Send()
 			}
+			// Tell the requester which term and commit index it had reached before its last restart.
 			ownStatus.RequesterProgress = adm.HandleStatusRequest(string(req.ID), ownStatus, peerStatus)
 			p.updateCommonVersions()
 		})
@@ -287,6 +294,8 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 			nextState = 0
 		}
 	})
+	// NewlyAdded means that this node is a new member of the leader's cluster, with no earlier votes to
+	// contradict.
 	if err == nil && nextState == admission.NewlyAdded {
 		p.node.log.Info("added to a cluster; the leader will fill the data directory",
 			"leader", leader.Name, "cluster", peerStatus.ClusterID)
@@ -338,6 +347,7 @@ func (p *peers) pollPeerOnce(name string) error {
 		return nil
 	}
 	sentAt := p.node.config.Clock()
+	// exchangeStatus requests the member's status, and also samples its clock from the response.
 	peerStatus, err := p.exchangeStatus(name, ownStatus)
 	if err != nil {
 		return err
@@ -427,6 +437,7 @@ func (p *peers) savePeriodically(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		// Write nothing while the disk is so full that the Raft log has stopped growing.
 		if p.node.disk.Level() < disk.LevelHaltLog {
 			p.saveRecords()
 			p.node.recordClusterID()

@@ -25,7 +25,8 @@ import (
 //
 // A node that has just started may not know all runs and functions yet. buildJobCallback waits until it does,
 // because the end of a run is written only once and a callback missed then is lost. An error means that this
-// node is not the leader, or did not receive the function table in time.
+// node is not the leader, or did not receive the function table (Config.Table, its copy of the list of
+// functions) in time.
 func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -54,6 +55,8 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		return nil, nil // a wrong annotation must not keep the run from ending
 	}
+	// Calls are stored under a name that may include the namespace. With "", the function's workload
+	// ("name.namespace") is looked up in the function table.
 	name, err = s.storedNameForNewCall(ctx, name, "")
 	if err != nil {
 		return nil, err
@@ -84,7 +87,8 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
 }
 
-// lookupCatalogAndRun returns the job configurations, and a copy of the run or nil if this node does not know it.
+// lookupCatalogAndRun returns the configurations of all jobs, and a copy of the run without its request, or
+// nil if this node does not know the run.
 func (s *Server) lookupCatalogAndRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
@@ -106,8 +110,8 @@ func newCallID(now time.Time) (id raftcmd.ID) {
 // callbackTarget is the function and path that are called when a run of a job ends, and the job's namespace.
 type callbackTarget struct{ function, path, namespace string }
 
-// parseCallbackTarget parses the JobCallbackFunction of the named job. If there is none, the result's function
-// is empty.
+// parseCallbackTarget parses the JobCallbackFunction setting of the named job, which is "function" or
+// "function/path". If there is none, the result's function is empty.
 func parseCallbackTarget(jobCatalog *wire.JobConfigure, name string) (target callbackTarget, err error) {
 	for _, jobConfig := range jobCatalog.GetJobs() {
 		if jobConfig.GetName() != name {

@@ -26,8 +26,8 @@ type scheduleProgress struct {
 	failureReason string // why the latest run failed; empty if it did not
 }
 
-// scheduleCursor identifies a schedule and the latest due time whose run succeeded. Together they determine
-// the next due time.
+// scheduleCursor identifies a schedule and the latest due time (a time that its cron expression matches)
+// whose run succeeded. Together they determine the next due time.
 type scheduleCursor struct {
 	id                   raftcmd.ID
 	lastSuccessDueUnixMs int64
@@ -45,9 +45,9 @@ func (s *Server) lateSchedules(now time.Time) []*wire.LateSchedule {
 	return s.scheduleDueTimes.findLate(progressList, now)
 }
 
-// collectProgress copies the state of each schedule. In a schedule, LastUnixMs is the latest due time for
-// which a run was started, and DoneUnixMs the latest whose run succeeded. In a run, InstantUnixMs is its due
-// time.
+// collectProgress copies the state of each schedule. In a schedule, Schedule is the JSON definition,
+// LastUnixMs is the latest due time for which a run was started, and DoneUnixMs the latest whose run
+// succeeded. In a run, Schedule is the ID of the schedule that started it, and InstantUnixMs is its due time.
 func collectProgress(schedules []*wire.JobSchedule, jobs map[string]*jobfsm.Job) []scheduleProgress {
 	lastFinishedRun, hasActiveRun, isJobScanned := map[string]*wire.JobRun{}, map[string]bool{}, map[string]bool{}
 	progressList := make([]scheduleProgress, len(schedules))
@@ -127,7 +127,7 @@ func (s scheduleProgress) nextDueTime() dueTime {
 	if err != nil {
 		return dueTime{} // it was valid when it was accepted
 	}
-	cronSchedule, err := schedule.Check()
+	cronSchedule, err := schedule.Check() // validates the schedule and parses its cron expression
 	if err != nil {
 		return dueTime{}
 	}

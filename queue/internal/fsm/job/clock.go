@@ -14,9 +14,10 @@ import (
 // twice. cron(8) uses the same threshold.
 const scheduleRestartThresholdMs = 3 * 60 * 60 * 1000
 
-// RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the
-// clock was ahead. Each gets a new, highest position in the schedule order (its Place field), so that the
-// scaler reads it again.
+// RewindClock implements fsm.ClockRewinder. It is called when log entry e has set the state machine's clock
+// back from fromUnixMs to e.NowUnixMs(), and resumes the schedules that were created or fired while the clock
+// was ahead. Schedules are ordered by their Place field. Each resumed one moves to the end of that order, so
+// that the scaler reads it again.
 func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	nowMs, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
 	for _, schedule := range s.schedules {
@@ -37,13 +38,14 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	}
 	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) })
 	e.Put([]byte{keyPrefixLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
-	e.Notify(ChangeEvent{})
+	e.Notify(ChangeEvent{}) // an event without a run ID means that the schedules have changed
 }
 
 // wasSetByFastClock reports whether a schedule's last due time is in the future only because the clock was
 // ahead, at oldNowMs, before it was set back to nowMs.
 func wasSetByFastClock(schedule *wire.JobSchedule, nowMs, oldNowMs int64) bool {
 	lastDueMs := schedule.GetLastUnixMs()
+	// LastRun is the ID of the last run that the schedule started, and empty if there was none.
 	if len(schedule.GetLastRun()) > 0 {
 		return lastDueMs-nowMs >= scheduleRestartThresholdMs
 	}

@@ -24,7 +24,8 @@ const (
 	hourMs   = 60 * minuteMs
 )
 
-// fixture is a state machine with only the statistics kind, and the records that it has written.
+// fixture is a state machine with only the statistics kind (pluggable state machine), and the records that it
+// has written.
 type fixture struct {
 	*State
 	t               *testing.T
@@ -41,7 +42,8 @@ func newFixture(t *testing.T) *fixture {
 	}
 }
 
-// report applies the entries as a new report from the given sender.
+// report applies the entries as a new report from the given sender, which is the ID of an edge process or of
+// a scaler's term as leader.
 func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
 	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.entryIndex + 1, Entries: entries})
 }
@@ -56,6 +58,7 @@ func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
 	results, _, ops := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
 		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}},
 	})
+	// Mirror the store. The first byte of a key is the kind's number, and a nil value deletes the record.
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKindRecords && op.Value == nil {
 			delete(fx.records, string(op.Key[1:]))
@@ -77,6 +80,7 @@ func (fx *fixture) reloadState() *State {
 	return s
 }
 
+// total sums a function's statistics over all steps (time buckets) of r. An empty name selects all functions.
 func (fx *fixture) total(name string, r Range) (total Sums) {
 	steps, _ := fx.Steps(name, r, fx.nowMs)
 	for _, s := range steps {
@@ -85,8 +89,8 @@ func (fx *fixture) total(name string, r Range) (total Sums) {
 	return total
 }
 
-// observedAndAwakeMs returns how long a function was observed in the last week, and for how much of that time
-// it had replicas.
+// observedAndAwakeMs returns how long a function was observed by a scaler in the last week, and for how much
+// of that time it had replicas. An empty name sums all existing functions.
 func (fx *fixture) observedAndAwakeMs(name string) (observedMs, awakeMs int64) {
 	for _, s := range fx.SleepSummaries(name, Week, fx.nowMs) {
 		for _, span := range s.ObservedIntervals {
@@ -120,6 +124,7 @@ func replicaCountEntry(name string, replicas uint32) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: replicas}}}
 }
 
+// callsEntry returns an entry that reports n calls, which took the given number of seconds in total.
 func callsEntry(name string, n uint32, seconds float32) *wire.StatsEntry {
 	sums := &wire.StatsCalls{Calls: n, Seconds: seconds}
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Calls{Calls: sums}}
@@ -178,6 +183,8 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 			replicaCountEntry(name, math.MaxUint32),
 			callsEntry(name, math.MaxUint32, float32(math.NaN())), callsEntry(name, 1, 0.5), {},
 		}[random.IntN(9)]
+		// AtMs counts from the report's NowMs, which is 0 here: from two minutes ago to one second in the
+		// future.
 		entry.AtMs = 1000 - random.Int64N(2*minuteMs)
 		sender, gapMs, maxBytes := random.Uint64N(2), random.Int64N(hourMs), random.Int64N(60)*pageBytes
 		for _, fx := range []*fixture{a, b} {
@@ -221,7 +228,7 @@ func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 		fx.nowMs += c.gapMs
 		fx.report(2, termStartEntry("f"), replicaCountEntry("f", 1))
 		lateTermStart := termStartEntry()
-		lateTermStart.AtMs = -1000
+		lateTermStart.AtMs = -1000 // one second before the report, and so before the second scaler's term
 		if result := fx.report(1, lateTermStart, replicaCountEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
 			t.Errorf("%s: the previous scaler's report has the result %+v", name, result)
 		}
@@ -245,6 +252,7 @@ func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
 	fx.report(1, deletionEntry("f"))
 	fx.nowMs += 8 * 24 * hourMs
 	fx.report(1, termEndEntry())
+	// Only the metadata record remains.
 	if fx.HasFunction("f") || len(fx.records) != 1 {
 		t.Errorf("%d records are left", len(fx.records))
 	}
@@ -277,6 +285,7 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 	s := fx.reloadState()
 	memoryBytes := heapBytes() - heapBefore
 	t.Logf("%d bytes of records, %d of memory", storedBytes, memoryBytes)
+	// Each of the 100 functions has 1368 steps (360 for the hour and 1008 for the week) of 28 bytes.
 	if storedBytes < 100*1368*28 || max(storedBytes, memoryBytes) > 4<<20 || s.MemoryBytes() != fx.MemoryBytes() {
 		t.Errorf("want all steps, in at most %d bytes", 4<<20)
 	}
@@ -286,6 +295,8 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	fx := newFixture(t)
 	fx.report(1, termStartEntry(), replicaCountEntry("f", 1))
+	// A page, which takes pageBytes, is a group of consecutive steps. 30 pages hold only part of the 100
+	// hours.
 	fx.nowMs, fx.maxBytes = fx.nowMs+100*hourMs, 30*pageBytes
 	fx.report(1, replicaCountEntry("f", 2), callsEntry("f", 5, 1))
 	observedMs, awakeMs := fx.observedAndAwakeMs("f")
@@ -300,7 +311,7 @@ func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	}
 }
 
-func TestMeasurementsAreAveragedAndRequestsReplaced(t *testing.T) {
+func TestMeasuredUsageIsAveragedAndResourceRequestsAreReplaced(t *testing.T) {
 	usage := func(bytes, samples int64, fromResourceRequests bool) *wire.StatsUse {
 		return &wire.StatsUse{Bytes: &wire.StatsMean{Value: bytes, Samples: samples}, Requested: fromResourceRequests}
 	}

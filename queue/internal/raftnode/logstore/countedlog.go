@@ -22,7 +22,7 @@ type CountedLog struct {
 // StoreLog appends one entry.
 func (c *CountedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs appends entries with one commit.
+// StoreLogs writes the entries to the wrapped store in one call, which counts as one append.
 func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) > 0 && c.BeforeAppend != nil {
 		c.BeforeAppend(logs[len(logs)-1].Index)
@@ -42,7 +42,8 @@ func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// IsMonotonic implements raft.MonotonicLogStore.
+// IsMonotonic implements raft.MonotonicLogStore. It reports whether the wrapped store forbids gaps between
+// indexes.
 func (c *CountedLog) IsMonotonic() bool {
 	m, ok := c.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()

@@ -13,6 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
+// openTestLog opens the log in dir. kind selects where entries are kept: in segment files in the subdirectory
+// "log" (LogSegments), or in the bbolt file raft.db (LogBolt). The term and vote are always in raft.db.
 func openTestLog(t *testing.T, dir string, kind LogKind) *DiskLog {
 	t.Helper()
 	d, err := OpenDiskLog(dir, kind)

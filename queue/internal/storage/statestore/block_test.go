@@ -18,7 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// payloadModel is a store together with a model of the payloads that it should contain.
+// payloadModel is a store together with a model of the payloads that it should contain, by sequence number.
+// The store keeps a payload on its own, in a block (a bbolt value that packs several small values), or as a
+// reference to the payload's location in the Raft log.
 type payloadModel struct {
 	t       *testing.T
 	store   *Store
@@ -27,9 +29,9 @@ type payloadModel struct {
 	live    map[uint64][]byte
 	deleted map[uint64]bool
 	lastSeq uint64
-	index   uint64
-	log     *wal.Log // nil if the store uses no references
-	logDir  string
+	index/*→lastLogIndex*/ uint64
+	log    *wal.Log // the Raft log; nil if the store keeps all payloads in its own file
+	logDir string
 }
 
 func (m *payloadModel) randomBytes(size int) []byte {
@@ -60,6 +62,7 @@ func (m *payloadModel) commitRandomLayer() {
 	remove := func(seq uint64) {
 		delete(m.live, seq)
 		m.deleted[seq] = true
+		// An Op without a Value deletes the key.
 		ops = append(ops, fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq)})
 	}
 	for range m.rand.IntN(300) {
@@ -125,11 +128,12 @@ func (l walAdapter) ReadData(index uint64, offset uint32, part []byte) error {
 	return err
 }
 
-// memoryNewestStore is an in-memory wal.NewestSegmentStore.
-type memoryNewestStore struct{ first uint64 }
+// memoryNewestSegmentStore is an in-memory wal.NewestSegmentStore. It holds the first index of the log's
+// newest segment.
+type memoryNewestSegmentStore struct{ first uint64 }
 
-func (n *memoryNewestStore) Load() (uint64, error)    { return n.first, nil }
-func (n *memoryNewestStore) Store(first uint64) error { n.first = first; return nil }
+func (n *memoryNewestSegmentStore) Load() (uint64, error)    { return n.first, nil }
+func (n *memoryNewestSegmentStore) Store(first uint64) error { n.first = first; return nil }
 
 func (m *payloadModel) open() {
 	m.t.Helper()
@@ -176,6 +180,7 @@ func (m *payloadModel) checkStore() (blocks int) {
 			if err != nil {
 				return err
 			}
+			// The bitmap tells which of the block's values have not been deleted.
 			bits, err := payloadLayout.readLiveBits(tx, b)
 			if err != nil {
 				return err
@@ -194,6 +199,7 @@ func (m *payloadModel) checkStore() (blocks int) {
 					}
 				}
 			}
+			// The store must dissolve a block when less than 1/sparseBlockRatio of its bytes are live.
 			if liveBytes*sparseBlockRatio < len(b.valueArea) {
 				m.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.valueArea))
 			}
@@ -243,7 +249,7 @@ func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 	}
 	if withLog {
 		model.logDir = t.TempDir()
-		log, err := wal.Open(model.logDir, &memoryNewestStore{})
+		log, err := wal.Open(model.logDir, &memoryNewestSegmentStore{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -350,6 +356,7 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 		return errors.Join(putMeta(tx, keyApplied, 5),
 			tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withChecksum(fsm.BucketPayload, key, []byte("old"))))
 	})
+	// Require a state at log index 5 or later, and pass no Raft log.
 	s, err := Open(dir, 5, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -461,8 +468,9 @@ func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 	}
 }
 
-// BenchmarkWriteRecords compares block and standalone storage. Each layer adds new records, updates those of
-// the previous layer, and deletes older ones.
+// BenchmarkWriteRecords compares records packed into blocks (calls) with records that each have their own
+// bbolt key (sessions). Each layer adds new records, updates those of the previous layer, and deletes older
+// ones.
 func BenchmarkWriteRecords(b *testing.B) {
 	record := bytes.Repeat([]byte("y"), 120)
 	for name, bucket := range map[string]fsm.Bucket{"blocks": fsm.BucketCall, "single": fsm.BucketSession} {

@@ -19,6 +19,8 @@ func TestEachFormatHasCompatibilityFixture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A format is the newest version of the Raft commands and of the state file. Each line of formats.txt
+	// reads "FORMAT after COMMIT", where COMMIT is the last commit that wrote the previous format.
 	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, max(fileVersionBase, fileVersionWithKinds))
 	newestListedFormat := ""
 	for line := range strings.Lines(string(list)) {
