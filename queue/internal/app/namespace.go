@@ -19,6 +19,7 @@ func (a *App) onTableChange(entry *table.Entry) {
 		a.dispatcher.OnFunctionChanged(storedName)
 	}
 	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHomeNamespace() {
+		// Wake recordHomeNamespace, which waits for the first Kubernetes workload.
 		a.homeNamespaceUnset.Send()
 	}
 }
@@ -61,7 +62,8 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 }
 
 // findOldestWorkload returns the function record of a Kubernetes workload, or nil if the function table has
-// none. It prefers the lowest epoch, that is, a record written by the earliest leading scaler.
+// none. It prefers the record that the earliest leader among the scalers wrote, which is the one with the
+// lowest epoch in its version.
 func (a *App) findOldestWorkload() *wire.FunctionRecord {
 	var oldest *wire.FunctionRecord
 	for _, entry := range a.functionTable.All() {

@@ -14,6 +14,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// These tests drive the assigner, which gives queued async calls to edges, the proxies that deliver them to a
+// function's replicas. A grant tells an edge to make one attempt at a call, and its Fence (the index of the
+// grant's log entry) identifies that attempt. An attempt holds one of its function's concurrency slots
+// (usedSlots), and counts toward its edge's load until its outcome is decided.
+//
+// The numbers passed to setFunction are the concurrency limits in total and per replica, and the names after
+// them are the ready replicas. The number passed to connectEdge is the edge's maximum load. Every function
+// has a timeout of 30 s, and retries status 500 after 10 s and then 20 s.
 func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -66,7 +74,9 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 100, 3, "f-0", "f-1", "f-2")
-	a, b, fullEdge := fx.connectEdge("edge-0", 100), fx.connectEdge("edge-1", 2), fx.connectEdge("edge-2", 0)
+	largeEdge := fx.connectEdge("edge-0", 100)
+	smallEdge := fx.connectEdge("edge-1", 2)
+	fullEdge := fx.connectEdge("edge-2", 0)
 	for range 20 {
 		fx.acceptCall("f")
 	}
@@ -78,8 +88,8 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	if replicas["f-0"] != 3 || replicas["f-1"] != 3 || replicas["f-2"] != 3 {
 		t.Errorf("replicas %v", replicas)
 	}
-	if a.load != 7 || b.load != 2 || fullEdge.load != 0 {
-		t.Errorf("edges hold %d, %d, %d", a.load, b.load, fullEdge.load)
+	if largeEdge.load != 7 || smallEdge.load != 2 || fullEdge.load != 0 {
+		t.Errorf("edges hold %d, %d, %d", largeEdge.load, smallEdge.load, fullEdge.load)
 	}
 }
 
@@ -152,12 +162,14 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	withoutResult, withCallback := fx.acceptCall("f"), fx.acceptCall("f")
 	fx.proposeUntilIdle()
 	grants := fx.sendGrants(edge)
+	// With status 202, the function promises to report its result later, in a callback.
 	fx.respond(edge, grants[1], 202)
 	fx.proposeUntilIdle()
 	if fx.getCall(withCallback).State != fsm.AwaitingCallback || edge.attempts[withCallback] != nil ||
 		fx.assigner.queues["f"].usedSlots != 2 {
 		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(withCallback), fx.assigner.queues["f"].usedSlots)
 	}
+	// Passing edge to advanceClock keeps its session alive.
 	fx.advanceClock(29*time.Second, edge)
 	if fx.getCall(withoutResult).State != fsm.Running || fx.getCall(withCallback).State != fsm.AwaitingCallback {
 		t.Fatal("ended early")
@@ -186,6 +198,7 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 202)
 	fx.proposeUntilIdle()
+	// The edge sends no heartbeats from here on, and the TTL of its session is 4 s.
 	fx.advanceClock(3 * time.Second)
 	fx.changeLeader()
 	fx.advanceClock(3 * time.Second)
@@ -281,17 +294,20 @@ func TestResultFromUnappliedLogEntryIsNotReportedStale(t *testing.T) {
 	fx := newFixture(t)
 	edge := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
-	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex + 1},
-		fx.now); !isFromFuture {
+	if isFenceUnapplied := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex + 1},
+		fx.now); !isFenceUnapplied {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex},
-		fx.now); isFromFuture ||
+	if isFenceUnapplied := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex},
+		fx.now); isFenceUnapplied ||
+		// The outbox holds the welcome message and the acknowledgement.
 		len(edge.stream.outbox) != 2 {
 		t.Errorf("an old result was not acknowledged: %v", edge.stream.outbox)
 	}
 }
 
+// An edge's heartbeat (HeldHeartbeat) carries the count and hash of the grants that it holds. If they differ
+// from the leader's, the leader asks for the full list with ListHeld.
 func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -316,6 +332,7 @@ func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 	}
 }
 
+// To release a grant is to undo it without counting the attempt, so that the call can be granted again.
 func TestGrantMissingFromTwoConsecutiveHeartbeatsIsReleased(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -350,6 +367,7 @@ func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 	fx.advanceClock(23*time.Hour, edge)
 	youngCall := fx.acceptCall("gone")
 	fx.advanceClock(2*time.Hour, edge)
+	// Orphans are calls whose function is not in the function table. They become dead letters after 24 hours.
 	expireOrphans := func() {
 		fx.t.Helper()
 		expired := map[raftcmd.ID]bool{}
@@ -377,6 +395,9 @@ func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 	}
 }
 
+// Demand is a function's call counts, which the leader reports to the scaler. Waiting counts the delayed
+// calls, and NextTryInMs is the time until the first is due. With true, takeDemand includes unchanged
+// functions too.
 func TestDemandReportsOnlyChanges(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -421,6 +442,7 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 			Function: fmt.Sprintf("%0253d", i), Queued: 1 << 60, Waiting: 1 << 60, HasNextTry: true, NextTryInMs: 1 << 40,
 		})
 	}
+	// true asks for a full report, which is sent even if it is empty, instead of a report of changes.
 	reports, n := splitReport(demands, true), 0
 	for i, r := range reports {
 		r.Node, r.Term, r.Sequence = strings.Repeat("n", 253), 1<<60, 1<<60

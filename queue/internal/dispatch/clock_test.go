@@ -27,6 +27,8 @@ func (fx *fixture) wantRunsAfter(id raftcmd.ID, delay time.Duration) {
 	}
 }
 
+// A call is accepted while the leader's wall clock is 30 days ahead, and the clock is then corrected. The
+// state machine has its own clock, which only advances unless a RewindClock command sets it back.
 func TestDelaysKeepTheirDurationAfterClockCorrection(t *testing.T) {
 	t.Parallel()
 	for _, rewindsClock := range []bool{true, false} { // false simulates a cluster member too old for RewindClock

@@ -28,7 +28,8 @@ func newFixture(t testing.TB) *fixture {
 	return fx
 }
 
-// changeLeader rebuilds the assigner from the state machine and the function table, as a new leader does.
+// changeLeader rebuilds the assigner from the state machine and the function table, as a new leader does. The
+// true passed to newAssigner says that the function table is synced.
 func (fx *fixture) changeLeader() {
 	fx.assigner = newAssigner(fx.machine, fx.now, func(name string) (Function, bool) {
 		f, ok := fx.functions[name]
@@ -42,6 +43,7 @@ func (fx *fixture) setFunction(name string, limit, limitPerReplica int, replicas
 	s := specWithRetries([]int{10, 20}, 500)
 	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, limitPerReplica
 	fx.functions[name] = Function{Name: name, Spec: s, ReadyReplicas: replicas}
+	// true means that the function is in the table, as opposed to removed from it.
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
@@ -72,8 +74,8 @@ func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOpti
 	return id
 }
 
-// connectEdge opens a session for an edge that can make up to capacity attempts at a time, and attaches a
-// stream to it.
+// connectEdge opens a session for an edge, a proxy that delivers calls to replicas, and attaches a stream to
+// it. The edge can make up to capacity attempts at a time.
 func (fx *fixture) connectEdge(name string, capacity uint32) *session {
 	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
 	s := fx.assigner.sessions[r[0].IssuedID]
@@ -95,8 +97,8 @@ func (fx *fixture) proposeUntilIdle() {
 	fx.t.Fatal("the assigner never stops proposing")
 }
 
-// sendGrants empties the edge's send queue as the stream's writer would, and returns the attempts that the
-// edge was told to make.
+// sendGrants empties the edge's send queue as the stream's writer would, and returns the grants in it: the
+// attempts that the edge was told to make.
 func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
 	if s.stream == nil {
 		return nil

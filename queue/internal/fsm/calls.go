@@ -27,6 +27,8 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 		return *rejection
 	}
 	if cmd.Key != "" {
+		// claimKey returns nil if it has reserved the idempotency key for this call, and otherwise the result
+		// to report.
 		if keyResult := a.claimKey(cmd); keyResult != nil {
 			if keyResult.IsDuplicate && bodyUpload != nil {
 				a.dropUpload(bodyUpload)
@@ -34,6 +36,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 			return *keyResult
 		}
 	}
+	// The applier embeds the Machine, so a.Machine.lastSeq and a.lastSeq are the same field.
 	a.Machine.lastSeq++
 	newCall := a.allocCall()
 	newCall.id = cmd.ID
@@ -42,6 +45,8 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	newCall.enqueuedAtMs = a.nowMs
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
+	// The backlog is a compact store of queued calls that have not changed since they were accepted. Every
+	// call starts outside it, as a full call struct.
 	a.callsOutsideBacklog[cmd.ID] = newCall
 	a.unfinishedOutsideBacklog.pushBack(newCall)
 	newCall.function.counters.Accepted++
@@ -49,8 +54,11 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if payload == nil {
 		payload = []byte{} // a nil value would delete the key
 	}
+	// The key is the call's sequence number, encoded in a shared buffer (the arena) to save an allocation.
 	a.putRecord(BucketPayload, a.arenaNumberKey(newCall.seq), payload)
 	if cmd.PayloadOffset != 0 {
+		// Tell the store where the payload lies in the Raft log, so that it can refer to it instead of
+		// copying it.
 		a.ops[len(a.ops)-1].LogLocation = LogLocation{Index: a.entryIndex, Offset: cmd.PayloadOffset}
 	}
 	if cmd.ExpireUnixMs != 0 || cmd.ResponseRetentionMs != 0 || bodyUpload != nil {
@@ -63,6 +71,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 		}
 		a.removeUploadRecord(bodyUpload)
 	}
+	// Usage is the storage accounting that quotas are checked against.
 	a.Machine.addRequestUsage(newCall)
 	if cmd.NotBeforeUnixMs > a.nowMs {
 		newCall.nextAttemptAtMs = cmd.NotBeforeUnixMs
@@ -135,6 +144,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 	}
 	switch cmd.Outcome {
 	case raftcmd.OutcomeAwaitingCallback:
+		// The edge's part is done, so the attempt no longer belongs to its session.
 		target.attempt.sessionID = 0
 		a.setCallState(target, AwaitingCallback)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:

@@ -28,9 +28,10 @@ type Page struct {
 	Limit uint32     // maximum number of calls; 0 means the default page size, or no limit when cancelling
 }
 
-// CallStore lists and changes the stored calls. CancelWaiting cancels calls that have no attempt in progress.
-// RedriveDead puts dead letters back into the queue, and PurgeDead deletes them; for both, a zero id selects
-// all dead letters of the function.
+// CallStore lists and changes the stored async calls. CancelWaiting cancels calls that have no attempt in
+// progress, whether queued or delayed. Dead letters are calls that failed permanently. RedriveDead puts them
+// back into the queue, and PurgeDead deletes them; for both, a zero id selects all dead letters of the
+// function.
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
@@ -113,6 +114,8 @@ func (r request) countDeadLetters(ctx context.Context) (any, error) {
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for _, f := range m.Counters() {
 			if f.DeadLetters > 0 {
+				// PublicName converts the name under which the calls are stored to the one that operators
+				// see.
 				counts = append(counts, deadLetterCount{r.PublicName(f.Function), f.DeadLetters})
 			}
 		}
@@ -183,9 +186,9 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 // toCallSummaries converts the results of a CallStore list method to the results of a route handler. It
 // passes err through.
 func toCallSummaries(calls []*wire.Call, err error) (any, error) {
-	lines := make([]callview.Line, len(calls))
+	summaries := make([]callview.Line, len(calls))
 	for i, c := range calls {
-		lines[i] = callview.NewLine(callid.ID(c.GetId()), c)
+		summaries[i] = callview.NewLine(callid.ID(c.GetId()), c)
 	}
-	return lines, err
+	return summaries, err
 }

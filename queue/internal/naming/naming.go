@@ -9,7 +9,8 @@
 //   - If several were watched, there is no home, and every workload is stored as "api.shop".
 //
 // A function's stored name therefore equals its name in the function table until the set of watched namespaces
-// changes. The two are always equal for workers and on platforms other than Kubernetes.
+// changes. The two are always equal on platforms other than Kubernetes, and for functions served by workers
+// (processes that connect to SlimFaas by themselves instead of being started by it).
 package naming
 
 import (
@@ -20,9 +21,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The state machine has no record type for the home namespace, so it is stored as a replica override that in
-// effect never expires, under a name that no function can have. The prefix and the separator are part of the
-// stored format.
+// The state machine has no record type for the home namespace, so it is stored as a replica override
+// (normally a replica count that an operator sets for a function) that in effect never expires, under a name
+// that no function can have. The prefix and the separator are part of the stored format.
 const (
 	homeMarkerPrefix   = "home-namespace/" // followed by the namespace, which is empty if there is no home
 	homeMarkerTTL      = 100 * 365 * 24 * time.Hour

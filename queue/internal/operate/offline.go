@@ -252,6 +252,7 @@ func runRecover(_ context.Context, inv *invocation) error {
 		"Lost is what the others had above it; nobody can say how much.", node, report.Index)
 	inv.printLine("The data directories of the other members must never be started again: " +
 		"empty them, and add the nodes under new names.")
+	// The --installation flag gives the ID in advance, in place of the prompt.
 	confirmation := inv.confirmedInstallationID
 	if confirmation == "" {
 		fmt.Fprint(inv.Out, "Type the installation id to go on: ")
@@ -263,6 +264,7 @@ func runRecover(_ context.Context, inv *invocation) error {
 	if strings.TrimSpace(confirmation) != report.Installation {
 		return errors.New("that is not the installation id: nothing was changed")
 	}
+	// If QUEUE_MEMBERS (inv.Members) lists this node, its addresses there replace those in the Raft log.
 	var self raftnode.Member
 	for _, m := range inv.Members {
 		if m.Name == node {

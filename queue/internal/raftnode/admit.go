@@ -21,6 +21,8 @@ func (p *peers) runAdmission(ctx context.Context) {
 	warned := false
 	for {
 		var refill admission.RefillProgress
+		// The gate, which filters Raft messages, records the leader's term and commit index only while the
+		// leader refills this node's empty data directory.
 		if leaderProgress := p.node.gate.leaderProgress.Load(); leaderProgress != nil {
 			if refillStartedAt.IsZero() {
 				refillStartedAt = time.Now()
@@ -80,6 +82,7 @@ func (n *Node) leaveAdmissionState(current, next admission.State) error {
 // refills its empty data directory.
 func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgress {
 	progress := admission.RefillProgress{LeaderProgress: leader}
+	// The address resolver holds the Raft instance, which is nil until Raft runs.
 	r := p.node.addresses.raft.Load()
 	if r == nil {
 		return progress

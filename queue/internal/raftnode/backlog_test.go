@@ -19,12 +19,13 @@ import (
 // backlogEnv sets the number of calls that TestBacklog queues. The test is skipped if it is not set.
 const backlogEnv = "QUEUE_TEST_BACKLOG"
 
-// handleBacklogCommand runs three commands that the test sends to a node process. "fill" queues number calls,
-// "state" returns the applied index, state hash and call count, and "payloads" reads every hundredth payload.
-func handleBacklogCommand(n *Node, verb string, number uint64) string {
+// handleBacklogCommand runs three commands that the test sends to a node process. "fill" queues callsToQueue
+// calls, "state" returns the applied index, state hash and call count, and "payloads" reads every hundredth
+// payload.
+func handleBacklogCommand(n *Node, verb string, callsToQueue uint64) string {
 	switch verb {
 	case "fill":
-		if err := fillBacklog(n, number); err != nil {
+		if err := fillBacklog(n, callsToQueue); err != nil {
 			return err.Error()
 		}
 		return "ok"

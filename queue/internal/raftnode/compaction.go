@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// defaultPayloadLogBytes is the default of Config.MaxPayloadLogBytes on a large disk.
+	// defaultPayloadLogBytes is the default, on a large disk, of Config.MaxPayloadLogBytes: the most Raft log
+	// that is kept because it holds the only copy of call payloads.
 	defaultPayloadLogBytes = 2 << 30
 	// On a small disk, the default is the disk's size divided by payloadLogDiskDivisor.
 	payloadLogDiskDivisor = 4
@@ -26,6 +27,8 @@ func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 		return 0, err
 	}
 	if firstReferencedIndex != 0 && firstReferencedIndex <= compactUpTo {
+		// TrailingBytes is the amount of log that is kept anyway, for followers to catch up from.
+		// TailStartIndex returns the first index in the last keepBytes of the log.
 		keepBytes := min(max(n.config.TrailingBytes, maxLogToPayloadRatio*referencedBytes), n.config.MaxPayloadLogBytes)
 		compactUpTo = min(compactUpTo, max(firstReferencedIndex, n.diskLog.TailStartIndex(keepBytes))-1)
 	}

@@ -2,11 +2,13 @@ package raftnode
 
 import "sync"
 
-// sharedLeaderChecks lets concurrent readers share calls of Raft's VerifyLeader. Safe for concurrent use.
+// sharedLeaderChecks lets concurrent readers share calls of Raft's VerifyLeader, which confirms that this
+// node still leads and so that a read of its state is not stale. Safe for concurrent use.
 //
-// The library queues these calls in a channel of 64, which only its main loop empties, and that loop also writes the
-// log. If the channel fills up while the disk stalls, the heartbeats block on it, and the followers elect a new leader.
-// So only one check is under way at a time, and all readers who arrive meanwhile share the next one.
+// hashicorp/raft queues these calls in a channel of 64, which only its main loop empties, and that loop also
+// writes the log. If the channel fills up while the disk stalls, the heartbeats block on it, and the
+// followers elect a new leader. So only one check is under way at a time, and all readers who arrive
+// meanwhile share the next one.
 type sharedLeaderChecks struct {
 	verify func() error // calls VerifyLeader and waits for its result
 

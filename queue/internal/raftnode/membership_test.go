@@ -37,7 +37,8 @@ func (c *cluster) member(i int) Member {
 	return m
 }
 
-// changeMembership runs change on the current leader until it succeeds.
+// changeMembership runs change on the current leader until it succeeds. version is the current version of the
+// membership, which a change must present so that it fails if another change came first.
 func (c *cluster) changeMembership(description string, change func(leader *Node, version uint64) error) {
 	c.t.Helper()
 	eventually(c.t, description, func() bool {
@@ -72,11 +73,14 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 20, 1<<10, 1<<10
 	})
+	// The installation ID also serves as the cluster ID.
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
 		c.mustPropose(acceptCallCommands(i+1, make([]byte, 100)))
 	}
 	node1, node2 := c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2")
+	// A node's admission state says whether it may accept entries and vote. It is Admitted once its data
+	// directory is known to be complete.
 	if state := c.nodes[node1].peers.admissionState(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
@@ -89,7 +93,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	c.start(node1)
 	c.addVoters(node1, node2)
 	for range 2 { // once while the new nodes may still be catching up, and once after
-		if votes, stateName := c.nodes[node1].VotingStatus(); !votes {
+		if isVoting, stateName := c.nodes[node1].VotingStatus(); !isVoting {
 			t.Errorf("a voter with a new directory has no vote: %s", stateName)
 		}
 		c.kill(node1)
@@ -125,10 +129,12 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	}
 	eventually(t, "removed nodes to be forgotten", func() bool {
 		for _, i := range []int{0, node2, node4} {
+			// ClockSkews has one entry for each peer that the node knows and has heard from.
 			if skews := c.nodes[i].ClockSkews(); len(skews) != 2 {
 				return false
 			}
-			if _, majority := c.nodes[i].peers.otherVoters(); majority != 2 {
+			// otherVoters also returns the quorum size, which is 2 for three voters.
+			if _, quorumSize := c.nodes[i].peers.otherVoters(); quorumSize != 2 {
 				return false
 			}
 		}
@@ -151,8 +157,8 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	}
 	// The leader may commit the promotion before the new voter has received it.
 	eventually(t, "vote of a voter with a new directory", func() bool {
-		votes, _ := c.nodes[1].VotingStatus()
-		return votes
+		isVoting, _ := c.nodes[1].VotingStatus()
+		return isVoting
 	})
 	c.kill(0)
 	c.start(0)
@@ -176,36 +182,39 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 		t.Errorf("a node the cluster does not know: %v", err)
 	}
 
-	const victim = 1
+	const affectedNode = 1
 	eventually(t, "peers to record the node's progress", func() bool {
 		n := c.nodes[0]
 		n.peers.mu.Lock()
 		defer n.peers.mu.Unlock()
-		return n.peers.admission.Peers[originalConfigs[victim].Name].CurrentProgress.CommitIndex > 0
+		return n.peers.admission.Peers[originalConfigs[affectedNode].Name].CurrentProgress.CommitIndex > 0
 	})
-	c.kill(victim)
-	replaceDir(t, originalConfigs[victim].Dir, "")
+	c.kill(affectedNode)
+	// With "" as the source, replaceDir only deletes the directory.
+	replaceDir(t, originalConfigs[affectedNode].Dir, "")
 	for _, join := range []bool{true, false} {
-		c.configs[victim].JoinExisting = join
-		if err := c.startExpectingRejectedDir(victim); !errors.Is(err, ErrLostLog) ||
+		c.configs[affectedNode].JoinExisting = join
+		if err := c.startExpectingRejectedDir(affectedNode); !errors.Is(err, ErrLostLog) ||
 			!strings.Contains(err.Error(), "queue rejoin the-cluster") {
 			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
 		}
 	}
-	c.configs[victim].JoinExisting, c.configs[victim].RejoinClusterID = true, "the-cluster"
-	c.start(victim)
+	c.configs[affectedNode].JoinExisting, c.configs[affectedNode].RejoinClusterID = true, "the-cluster"
+	c.start(affectedNode)
 	c.waitForAdmission()
 	c.waitForEqualStates()
 }
 
-// A node that rejoins after the cluster has grown is refilled by a leader that its configuration does not
-// list.
+// A node that rejoins discards its data and is refilled: the leader sends it a full copy. This must work
+// after the cluster has grown, when the node's configuration does not list that leader.
 func TestNodeRejoinsGrownCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 	c.waitForAdmission()
+	// isNotSubmitted matches errors, such as ErrNotLeader, which mean that the transfer never started. They
+	// are tolerated, since one of the added nodes takes over anyway once node 0 is killed.
 	if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
 		t.Fatal(err)
 	}
@@ -293,7 +302,8 @@ func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, 
 	return c, n, stopErr
 }
 
-// A removed node's records of its peers must have no effect, however wrong they are.
+// Each node records how far its peers' logs have progressed, and tells a restarted peer, which stops if its
+// log is behind that record. A removed node's records must have no effect, however wrong they are.
 func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -329,14 +339,15 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.waitForAdmission()
-	const victim = 2
-	c.kill(victim)
-	c.configs[victim].Dir = filepath.Join(t.TempDir(), "other")
-	if err := PrepareRejoin(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
+	const affectedNode = 2
+	c.kill(affectedNode)
+	c.configs[affectedNode].Dir = filepath.Join(t.TempDir(), "other")
+	if err := PrepareRejoin(c.configs[affectedNode].Dir, c.configs[affectedNode].Name, "another-cluster"); err != nil {
 		t.Fatal(err)
 	}
-	n := c.start(victim)
+	n := c.start(affectedNode)
 	eventually(t, "the others to detect the foreign node", func() bool {
+		// A node's gate filters its Raft messages. CheckOutgoing fails for a peer that must be sent nothing.
 		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil &&
 			c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
 	})
@@ -467,8 +478,8 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flipped := []byte(strings.ReplaceAll(string(raw), string(payload), strings.ToUpper(string(payload))))
-	if err := os.WriteFile(path, flipped, 0o600); err != nil {
+	corrupted := []byte(strings.ReplaceAll(string(raw), string(payload), strings.ToUpper(string(payload))))
+	if err := os.WriteFile(path, corrupted, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r, err := Inspect(dir, t.TempDir(), testLog(t))

@@ -12,7 +12,7 @@ import (
 )
 
 // A leader that was paused while another took over still believes that it leads, and has stale responses from
-// its followers in its sockets. These satisfy the library's VerifyLeader, but must not confirm the reads that
+// its followers in its sockets. These satisfy hashicorp/raft's VerifyLeader, but must not confirm the reads that
 // are waiting when it resumes. The test pauses the leader 3 times, or 40 times with SLIMFAAS_FULL=1.
 func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 	if testing.Short() {
@@ -24,6 +24,7 @@ func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 	}
 	const readers = 100
 	nodes := startProcesses(t, 3, nil)
+	// 16 goroutines keep proposing calls, and history collects the IDs of the acknowledged ones.
 	history, stopWriters := startWriters(nodes, 16)
 	defer stopWriters()
 	waitForWrites := func(description string, additionalWrites int) {

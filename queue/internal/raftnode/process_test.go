@@ -93,6 +93,7 @@ func runNodeProcess(encoded string) error {
 	}
 	var snapshotsInstalled atomic.Uint64
 	n.OnChange(func(_ uint64, changes []fsm.Change) {
+		// Nil changes mean that a snapshot has replaced the whole state.
 		if changes == nil {
 			snapshotsInstalled.Add(1)
 		}
@@ -142,6 +143,8 @@ func serveControl(n *controlledNode, conn net.Conn) {
 	}
 }
 
+// handleControlCommand runs one command of the protocol that runNodeProcess describes, and returns the
+// response. id is the command's argument: a call ID, or the number of calls for "fill".
 func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 	yesNo := map[bool]string{true: "yes", false: "no"}
 	switch verb {
@@ -199,6 +202,8 @@ func payloadChecksum(n *Node) (sum uint64, err error) {
 		if err != nil && !errors.Is(err, statestore.ErrNotFound) { // deleted in the meantime
 			return 0, err
 		}
+		// The factor ties each checksum to its call's sequence number. It is odd, so that overflow loses no
+		// bits.
 		sum += uint64(crc32.ChecksumIEEE(payload)) * (seq | 1)
 	}
 	return sum, nil

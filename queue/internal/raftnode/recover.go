@@ -20,8 +20,8 @@ type RecoveryResult struct {
 
 // Recover turns a stopped node into the only member of its cluster. Entries that only other nodes had are
 // lost, and uncommitted entries in this node's log become committed. The addresses in self, if set, replace
-// those in the log; self.Name is used if the identity file is lost. A corrupt directory is rejected before
-// anything is changed.
+// those in the log; self.Name is used if the identity file, which names the directory's node and cluster, is
+// lost. A corrupt directory is rejected before anything is changed.
 func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult, err error) {
 	dataDir, err := openOffline(dir, log)
 	if err != nil {
@@ -49,6 +49,7 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	}
 	machine := recoveryFSM{applier}
 	libraryConfig := raftConfig(Config{Name: survivor.Name, ElectionTimeout: defaultElectionTimeout}, newRaftLogger(log))
+	// checksummedLog is both Raft's log store and its stable store.
 	if err := raft.RecoverCluster(libraryConfig, machine, dataDir.checksummedLog, dataDir.checksummedLog,
 		dataDir.snapshots, dataDir.transport,
 		toRaftConfiguration([]Member{survivor})); err != nil {
@@ -60,6 +61,8 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	}
 	identity := disk.Identity{NodeName: survivor.Name}
 	applier.readMachine(func(m *fsm.Machine) {
+		// Future sequence numbers must exceed the floor. Clients see them as ETags, so those that the lost
+		// entries may have issued must not be issued again.
 		identity.ClusterID, identity.SequenceFloor = m.InstallationID(), chooseSequenceFloor(m.Sequence(), time.Now())
 	})
 	if err := resetIdentity(dir, dataDir.checksummedLog, identity); err != nil {

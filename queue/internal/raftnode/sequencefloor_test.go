@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// Restoring a backup loses the sequence numbers that were issued after it, which clients may still hold as
+// ETags. Numbering therefore resumes above a floor derived from the clock. The floor must exceed every lost
+// number, and stay below 2^53 so that JavaScript clients can represent it exactly.
 func TestSequenceFloorExceedsLostNumbers(t *testing.T) {
 	t.Parallel()
 	const numbersPerSecond = 500_000

@@ -23,14 +23,18 @@ const (
 
 // workerWatchers tracks the scalers that long-poll WatchWorkers, and broadcasts changes to them and to the
 // leader's own loops. The zero value is ready to use.
+//
+// A worker is a process that connects to an edge to receive calls, instead of being started by an
+// orchestrator. A worker name is the name of a function that workers serve. It outlives its last worker until
+// it expires.
 type workerWatchers struct {
-	mu             sync.Mutex
-	activeWatches  int
-	lastResponseAt time.Time     // when the last watch returned
-	homeNamespace  string        // the namespace of SlimFaas, as reported by scalers
-	changed        chan struct{} // closed on the next change; nil if there is no waiter
-	isLeader       bool
-	isStopping     bool
+	mu                sync.Mutex
+	activeWatches     int
+	lastResponseAt    time.Time     // when the last watch returned
+	slimfaasNamespace string        // the namespace of SlimFaas, as reported by scalers
+	changed           chan struct{} // closed on the next change; nil if there is no waiter
+	isLeader          bool
+	isStopping        bool
 }
 
 // updateAndNotify calls f with the lock held, and then wakes all waiters.
@@ -62,7 +66,8 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, is
 	for {
 		changed, _ := w.nextChange()
 		w.mu.Lock()
-		namespace, isWatching = w.homeNamespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
+		namespace = w.slimfaasNamespace
+		isWatching = w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
 		w.mu.Unlock()
 		if isWatching {
 			return namespace, true
@@ -80,6 +85,7 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, is
 func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
+		// TopicKind marks a change in a kind, a pluggable state machine. The worker registry is one of them.
 		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number {
 			s.workerWatchers.updateAndNotify(func() {})
 			return
@@ -92,7 +98,8 @@ func (s *Server) Drain() {
 	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.isStopping = true })
 }
 
-// ManageWorkersAsLeader unregisters the workers of edges whose session has ended, and manages worker names. It must run
+// ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes
+// the worker names that have expired or that a workload has claimed by taking the same name. It must run
 // while this node is the leader, and returns when ctx is canceled.
 func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	var tasks sync.WaitGroup
@@ -130,7 +137,7 @@ func (s *Server) WatchWorkers(
 		return nil, err
 	}
 	w := &s.workerWatchers
-	w.updateAndNotify(func() { w.activeWatches, w.homeNamespace = w.activeWatches+1, r.Msg.GetNamespace() })
+	w.updateAndNotify(func() { w.activeWatches, w.slimfaasNamespace = w.activeWatches+1, r.Msg.GetNamespace() })
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -149,7 +156,8 @@ func (s *Server) WatchWorkers(
 		}
 		var list *wire.WatchWorkersResponse
 		s.config.Node.View(func(m *fsm.Machine) {
-			// Known is the revision of the worker list that the scaler already has.
+			// Known is the revision of the worker list that the scaler already has. Incremental asks for only
+			// the changes since then.
 			state := fsm.StateOf[*workerfsm.State](m)
 			if r.Msg.GetIncremental() {
 				list = state.Changes(time.Now().UnixMilli(), r.Msg.GetKnown())

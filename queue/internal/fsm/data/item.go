@@ -31,8 +31,8 @@ type Item struct {
 	ETag        uint64 // also identifies the item's record in the store
 	ExpiresAtMs int64  // Unix milliseconds; 0 means never
 	Size        uint64
-	// Seq is the sequence number under which the content is stored. It is 0 if the content is empty or is a
-	// number held in Inline.
+	// Seq is the key under which the content is stored, a sequence number from the same ever-increasing
+	// counter as ETag. It is 0 if the content is empty or is a number held in Inline.
 	Seq uint64
 	// Content is stored in one of two ways: whole, with fsm.Entry.PutPayload, or, for an uploaded file, in
 	// parts, with fsm.Entry.PutPart. Parts is the number of parts and Checksum is their CRC-32C. Both are 0
@@ -57,7 +57,8 @@ func partCount(size uint64) uint32 { return uint32((size + wire.PartSize - 1) / 
 
 // record is the encoding of an Item, both in memory and in the store. It consists of the key's length, the
 // key, ExpiresAtMs, ETag, Size, ETag+1-Seq (or 0 if Seq is 0), Parts, Checksum and Inline. Numbers are
-// unsigned varints.
+// unsigned varints. Seq is encoded relative to ETag because the two are usually equal or close, which keeps
+// the varint short.
 type record []byte
 
 var errMalformedRecord = errors.New("malformed data record")

@@ -27,13 +27,14 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // SnapshotStore implements raft.SnapshotStore without copying the state. A snapshot merely records that the
-// store's file contains everything up to an index, so that the log before it can be compacted. The state is
-// read only when a lagging node needs it, and may by then be at a later index; the applier skips the entries
-// that it already contains. Vault's Raft backend works the same way.
+// state store's file contains everything up to an index, so that the log before it can be compacted. The
+// state is read only when a lagging node needs it, and may by then be at a later index; that node then skips
+// the log entries that the state already contains. Vault's Raft backend works the same way.
 type SnapshotStore struct {
 	dir string
-	// log keeps a checksum of the snapshot record (SnapshotFile) in its stable store. Unlike the record's own
-	// Sum, it reveals a record that is missing or comes from an older copy of the directory.
+	// log keeps a checksum of the snapshot record (SnapshotFile) among its key-value pairs
+	// (raft.StableStore). Unlike the record's own Sum, it reveals a record that is missing or comes from an
+	// older copy of the directory.
 	log *ChecksummedLog
 	// StateStore must be set before the SnapshotStore is passed to Raft. It is not a constructor argument,
 	// because opening the state store requires LatestIndex.

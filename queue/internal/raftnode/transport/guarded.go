@@ -32,9 +32,9 @@ type Gate interface {
 	IsMember(id raft.ServerID) bool
 }
 
-// GuardedTransport wraps the library's network transport and blocks the messages that this node must not send
-// or receive. The library lets any node vote, even one that has lost its data, and keeps sending heartbeats
-// while its disk is stalled (ADR 15).
+// GuardedTransport wraps the network transport of the Raft library, hashicorp/raft, and blocks the messages
+// that this node must not send or receive. The library lets any node vote, even one that has lost its data,
+// and keeps sending heartbeats while its disk is stalled (ADR 15).
 type GuardedTransport struct {
 	*raft.NetworkTransport
 	// LogStore supplies further entries to add to outgoing AppendEntries requests, so that a lagging follower
@@ -173,6 +173,7 @@ func (g *GuardedTransport) AppendEntries(
 	if isHeartbeat(req) {
 		g.Pacer.delayHeartbeat(g.lifetime, g.Confirmations.lastConfirmedAt(string(id), req.Term))
 	}
+	// If req is a full batch, add further entries from LogStore.
 	g.extendBatch(req)
 	for {
 		if err := g.gate.CheckOutgoing(id); err != nil {

@@ -4,5 +4,5 @@ package disk
 
 import "os"
 
-// dropPageCache does nothing on systems other than Linux.
+// dropPageCache evicts a file from the page cache on Linux. On other systems it does nothing.
 func dropPageCache(*os.Root, string) error { return nil }
