@@ -16,12 +16,14 @@ import (
 // names, and they would not fit into a Raft command.
 const maxReplicaNameLen = 512
 
-// tableAdapter presents the function table to the dispatcher.
+// tableAdapter presents the function table to the dispatcher, which assigns async calls to replicas. The
+// function table lists all functions and their replicas. The leading scaler publishes it.
 type tableAdapter struct {
 	functionTable *table.Table
 	nameResolver  *naming.Resolver
 }
 
+// Synced reports whether this node has received the complete table.
 func (a tableAdapter) Synced() bool { return a.functionTable.Synced() }
 
 // Function looks up a function by the name under which its calls are stored (see package naming).
@@ -55,6 +57,8 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
 			len(r.GetName()) <= maxReplicaNameLen {
 			f.ReadyReplicas = append(f.ReadyReplicas, r.GetName())
+			// A worker is a replica that connects to an edge (a proxy node) to receive calls. Its session is
+			// that edge's session with the queue.
 			if worker := r.GetWorker(); worker != nil {
 				if f.WorkerSessions == nil {
 					f.WorkerSessions = map[string]uint64{}
@@ -69,6 +73,7 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 // initTableFollower sets up the follower that keeps the local copy of the function table current. It pulls
 // from the leading scaler and falls back to the other queue nodes.
 func (a *App) initTableFollower(tlsConfig *tls.Config) {
+	// The function literal returns the API address of the leading scaler.
 	a.clusterClient = rpc.NewClusterClient(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
 		if leader := a.tableFollower.Leader(); leader != nil {
 			return leader.GetLeaderApi()

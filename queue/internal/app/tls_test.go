@@ -20,7 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// writeCertificate writes a certificate for names, signed by ca and valid for an hour, to dir.
+// writeCertificate writes a certificate for names, signed by ca and valid for an hour, to dir. The names are
+// the holder's role ("queue", or "edge" for a proxy node) and, for a queue node, its node name.
 func writeCertificate(t *testing.T, ca *tlsconf.Authority, dir string, names ...string) {
 	t.Helper()
 	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
@@ -28,6 +29,7 @@ func writeCertificate(t *testing.T, ca *tlsconf.Authority, dir string, names ...
 	}
 }
 
+// A link is a connection between components: Raft, the API or the message bus.
 func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
@@ -41,6 +43,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	})
 	leader := c.waitForLeader()
 	for _, node := range c.nodes {
+		// A route is a connection between the message bus servers of two nodes.
 		c.eventually("routes to both others", func() bool { return len(node.busServer.Peers()) == 2 })
 	}
 	edgeDir := t.TempDir()
@@ -58,6 +61,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 		Endpoints: endpoints, Token: c.tokens["edge"], Name: "edge-0", TLS: clientTLS,
 	})
 	defer client.Close()
+	// Enqueue an async call of function "f" with the payload "x".
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {
 		t.Fatal(r, err)
 	}
@@ -113,6 +117,8 @@ func TestNonLoopbackListenerRequiresCertificates(t *testing.T) {
 	c.startNode(config)
 }
 
+// Nodes accept the certificates of the current Raft members, even of those that are not in their
+// configuration.
 func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)

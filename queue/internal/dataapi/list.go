@@ -32,11 +32,13 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 		}
 		limit = min(limit, maxListEntries)
 	}
+	// Wait until the local state includes every write committed so far.
 	if err := r.service.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	type entry struct {
-		id          string
+		id string
+		// expiresAtMs is in Unix milliseconds, or 0 if the item never expires.
 		expiresAtMs int64
 	}
 	var entries []entry
@@ -77,6 +79,7 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 	return nil
 }
 
+// setNextLink sets the Link header to the URL of the next page, which starts after lastID.
 func (r *dataRequest) setNextLink(lastID string) {
 	next := url.Values{"after": {lastID}}
 	for _, name := range []string{"prefix", "limit", "namespace"} {

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// The pacer decides how many expired items the next batch removes from the data store. Batches grow with the
+// number of writes, and have the maximum size for a while after a write was refused because the store was
+// full.
 func TestExpiryIsSlowUnlessWritesNeedSpace(t *testing.T) {
 	t.Parallel()
 	var pacer expiryPacer

@@ -30,6 +30,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	ifMatch, _ := parseETags(r.GetIfMatch())
 	deadline := time.Now().Add(
 		time.Duration(min(r.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))) * time.Millisecond)
+	// Wait until the local state includes every write committed so far.
 	if err := s.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
@@ -88,6 +89,8 @@ func (r *dataRequest) writeContent(key datafsm.ItemKey, item *datafsm.Item) (err
 	var body []byte
 	switch {
 	case item.Parts > 0: // a large file, which the edge streams separately
+		// Keep the file's parts from being freed before the edge (the proxy node that forwarded the request)
+		// has read them. Setting r.file tells the edge to fetch them.
 		if err := r.service.pinFile(key, item); err != nil {
 			return err
 		}
@@ -105,6 +108,7 @@ func (r *dataRequest) writeContent(key datafsm.ItemKey, item *datafsm.Item) (err
 	header.Set("X-Content-Type-Options", "nosniff")
 	if isFile {
 		storedType, name := item.FileMetadata()
+		// The Content-Encoding is stored as a parameter of the content type.
 		contentType, encoding := splitEncoding(storedType)
 		header.Set("Content-Type", contentType)
 		if encoding != "" {

@@ -10,9 +10,12 @@ import (
 
 // reserveSlot reserves a concurrency slot for a call that is being submitted, so that the submitting edge can
 // be granted the first attempt directly, in the response to the submission. It returns nil if the call cannot
-// start immediately.
+// start immediately. An edge is a proxy node: it submits calls and sends them to replicas. sessionID
+// identifies its session with the queue.
 func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64, now time.Time) *pendingGrant {
 	edge := a.sessions[sessionID]
+	// The function table must be known, and no queue may have a call to start first. The edge must be
+	// connected and have capacity for another attempt (load is the number that it has been assigned).
 	if !a.tableSynced || len(a.runnableQueues) > 0 || edge == nil || edge.isExpiring || edge.stream == nil ||
 		edge.stream.closed ||
 		edge.load >= int(edge.capacity) {
@@ -29,6 +32,7 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64,
 	if !ok {
 		return nil
 	}
+	// A replica that is a worker is connected to one edge, which should get the call instead.
 	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != edge {
 		return nil
 	}
@@ -46,11 +50,13 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64,
 // edge's heartbeats reveal the missing grant, as for any other grant.
 func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	att := a.attempts[id]
+	// A finishCommand means that the attempt's outcome is already decided.
 	if att == nil || att.Fence != fence || !att.isDirectGrant || att.finishCommand != nil || att.State != fsm.Running {
 		return nil
 	}
 	if att.functionQueue.Spec == nil {
 		// The function has left the function table, and its name may now belong to another workload.
+		// Return the call to its queue without counting the attempt.
 		a.finishAttempt(att, releasedResult("the workload has left the table"), now)
 		return nil
 	}

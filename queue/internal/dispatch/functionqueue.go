@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Function is the dispatcher's view of an entry in the function table.
+// Function is the dispatcher's view of an entry in the function table, the list of all functions and their
+// replicas. Scalers publish the table, and edges (the proxy nodes) send calls to the replicas.
 type Function struct {
 	Name          string                  // the name under which its calls are stored
 	Spec          *function.Specification // nil if the function is not in the function table
@@ -34,7 +35,7 @@ type queuedCall struct {
 	id  raftcmd.ID
 }
 
-// delayedCall is a call that is not due yet.
+// delayedCall is a call in the state fsm.Delayed whose next attempt is not due yet.
 type delayedCall struct {
 	dueAtMs int64 // Unix milliseconds
 	queuedCall
@@ -51,16 +52,16 @@ type functionQueue struct {
 	cancelledSeqs map[uint64]struct{}
 
 	counts         callCounts
-	usedSlots      int // held by attempts in progress and by attempts that are being proposed
+	usedSlots      int // held by attempts in progress and by those whose start Raft has yet to commit
 	slotsByReplica map[string]int
 	// skipReplicaUntil holds the replicas for which an edge has just given a call back unsent, usually
 	// because the edge's function table is newer than ours. They are skipped until the given time.
 	skipReplicaUntil map[string]time.Time
-	throttles        map[string]*replicaThrottle // by replica name
+	throttles        map[string]*replicaThrottle // reduced limits of replicas that gave busy responses, by name
 
 	isRunnable            bool      // the queue is in assigner.runnableQueues, because it may have a call to start
 	countsChanged         bool      // counts have changed since they were last reported to the scalers
-	timerAt               time.Time // time of the pending queueTimer, or zero
+	timerAt               time.Time // when a timer makes the assigner check this queue again, or zero
 	missingSince          time.Time // when the function left the function table; zero while it is present
 	deadLettersRequeuedAt time.Time // when dead letters were last requeued under this leader, or zero
 }
@@ -162,6 +163,7 @@ func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
 	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
 		return "", false
 	}
+	// Starting at the per-replica concurrency limit excludes the replicas that have reached it.
 	fewestSlots := q.configuredReplicaLimit()
 	for _, name := range q.ReadyReplicas {
 		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {

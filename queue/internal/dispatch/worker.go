@@ -8,8 +8,9 @@ import (
 )
 
 // edgeForWorker returns the session of the edge to which a worker is connected, so that the call need not
-// pass through a second edge. A worker is a replica that connects to an edge to receive calls. edgeForWorker
-// returns nil, meaning that any edge will do, if the replica is not a worker or its edge has no capacity.
+// pass through a second edge. An edge is a proxy node, and a worker is a replica that connects to one to
+// receive calls. edgeForWorker returns nil, meaning that any edge will do, if the replica is not a worker or
+// its edge is disconnected or has no capacity for another attempt.
 func (a *assigner) edgeForWorker(q *functionQueue, replica string) *session {
 	sessionID, isWorker := q.WorkerSessions[replica]
 	if !isWorker {
@@ -22,9 +23,9 @@ func (a *assigner) edgeForWorker(q *functionQueue, replica string) *session {
 	return edge
 }
 
-// finishForWorkerResult returns the Finish command that treats a worker's status as the response to the
-// call's attempt. If there is no such attempt, hasAttempt is false and only the command's Outcome is
-// meaningful.
+// finishForWorkerResult returns the Raft command that ends the call's current attempt as if status, an HTTP
+// status that a worker has reported separately, were its response. If there is no such attempt, hasAttempt is
+// false and only the command's Outcome is meaningful.
 func (a *assigner) finishForWorkerResult(
 	id raftcmd.ID, function string, status uint32, now time.Time,
 ) (finish raftcmd.Finish, hasAttempt bool) {

@@ -10,9 +10,12 @@ func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 		a.Machine.deadLetterCount--
 		a.dropResponse(c)
 		c.attemptCount, c.maxAttempts, c.startedAtMs, c.finishedAtMs, c.finishOrder = 0, 0, 0, 0, 0
+		// extras holds the fields that most calls do not need.
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
+		// The backlog holds only calls that have not changed since they were accepted. All others, including
+		// dead letters, are "outside the backlog".
 		a.unfinishedOutsideBacklog.pushBack(c)
 		c.function.counters.Redriven++
 		a.setCallState(c, Queued)
@@ -43,11 +46,13 @@ func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove 
 	}
 	var result Result
 	var storeOps int64
+	// finishOrder numbers the calls in the order in which they finished.
 	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.MaxFinishOrder; c = f.deadLetters.first {
 		if selector.Limit > 0 && storeOps >= int64(selector.Limit) {
 			result.HasMore = true
 			break
 		}
+		// A call costs one operation on the state store, plus one for each part of an uploaded body.
 		storeOps += c.storeOpsToDrop()
 		remove(c)
 		result.Count++

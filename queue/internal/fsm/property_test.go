@@ -16,15 +16,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// After every entry of random commands, the following must hold:
-//   - the counters are balanced, also after redrives, purges and expiries;
+// After every Raft log entry of random commands, the following must hold:
+//   - the counters are balanced (every accepted or requeued call is counted in exactly one state), also after
+//     dead letters are requeued, purged or expired;
 //   - the store holds exactly the state, the payloads of unfinished calls and dead letters,
 //     the parts of bodies and uploads, and the retained responses;
-//   - no upload outlives its session;
+//   - no upload (a large body that arrives in parts before its call is accepted) outlives its session;
 //   - an idempotency key maps to the same call ID until it expires;
 //   - a machine loaded from the store behaves like the one that kept running;
 //   - applying commands one per entry gives the same result as batching them.
 func TestRandomCommandsPreserveInvariants(t *testing.T) {
+	// Sequential only skips the test under the race detector. It does not conflict with t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -46,6 +48,7 @@ func TestRandomCommandsPreserveInvariants(t *testing.T) {
 
 func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 	t.Helper()
+	// With omitCaller, Accept commands carry no caller, like those of older releases.
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), machine: New(), omitCaller: seed%2 == 1}
 	reloaded, unbatched := New(), New()
 	store, unbatchedStore := memStore{}, memStore{}
@@ -207,7 +210,8 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 	return nil
 }
 
-// checkUsage recomputes the usage from scratch and compares it with the machine's running totals.
+// checkUsage recomputes the usage (the stored calls, bytes and idempotency keys) from scratch and compares it
+// with the machine's running totals: overall, for external callers, and per function.
 func checkUsage(m *Machine, store memStore) error {
 	var total, external Usage
 	functions := map[string]Usage{}
@@ -237,6 +241,8 @@ func checkUsage(m *Machine, store memStore) error {
 	for c := range m.DeadLetters() {
 		add(c.Function, c.External, Usage{Bytes: bytesOf(c)})
 	}
+	// The backlog holds the calls that have not changed since they were accepted, so none of them has a
+	// response.
 	for _, c := range m.callsOutsideBacklog {
 		if x := c.extras; x != nil && x.responseSeq != 0 {
 			n := uint64(len(store[BucketPayload][string(numberKey(x.responseSeq))]))
@@ -267,6 +273,7 @@ func checkInvariants(m *Machine, store memStore) error {
 	if err := checkUsage(m, store); err != nil {
 		return err
 	}
+	// gauges recounts the unfinished calls in each state, by function.
 	gauges := map[string]*Counters{}
 	payloadCount := 0
 	isResponseConsistent := func(c Call) bool {
@@ -312,6 +319,7 @@ func checkInvariants(m *Machine, store memStore) error {
 		}
 		uploadBytes += u.Bytes
 	}
+	// 100 bytes and 6 uploads are the limits that the generator puts into its commands.
 	if uploads, bytes := m.UploadSizes(); uploads != len(store[BucketUpload]) || bytes != uploadBytes || bytes > 100 ||
 		uploads > 6 {
 		return errors.New("uploads are miscounted or exceed their limits")
@@ -330,7 +338,9 @@ func checkInvariants(m *Machine, store memStore) error {
 			n = &Counters{}
 			gauges[c.Function] = n
 		}
+		// A previous state of 0 counts the call as new.
 		n.countTransition(0, c.State)
+		// Only a call with an attempt in progress has a fencing token.
 		if running := c.State == Running || c.State == AwaitingCallback; running != (c.Fence != 0) ||
 			(c.State == Running) != (c.Session != 0) {
 			return errors.New("fence or session does not match the state")

@@ -58,8 +58,8 @@ func (q statsQuery) period(dataStartUnixMs int64) stats.Period {
 	return stats.Period{Range: q.timeRange.String(), Now: q.nowUnixMs, Since: dataStartUnixMs}
 }
 
-// getHistory serves GET /history: calls, errors, wakes and replicas for each time step of the last hour or
-// week.
+// getHistory serves GET /history: calls, errors, wakes (starts of a function that was scaled to zero) and the
+// mean number of replicas for each time step of the last hour or week.
 func (r request) getHistory(ctx context.Context) (any, error) {
 	var steps []statsfsm.Sums
 	var dataStartUnixMs int64
@@ -89,6 +89,7 @@ func (r request) getHistory(ctx context.Context) (any, error) {
 // toCountsAndAverages converts sums that were collected over durationMs to the values that the API reports.
 func toCountsAndAverages(s statsfsm.Sums, durationMs int64) stats.Totals {
 	return stats.Totals{
+		// ReplicaMs is the running time summed over all replicas, so Replicas is their mean number.
 		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: roundedMean(float64(s.ReplicaMs), float64(durationMs)),
 		CallMs: roundedMean(1000*s.CallSeconds, float64(s.Calls)), WakeMs: roundedMean(1000*s.WakeSeconds, float64(s.Wakes)),
 	}

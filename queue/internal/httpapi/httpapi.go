@@ -1,6 +1,10 @@
 // Package httpapi implements the operator routes that the queue's leader serves itself: lists of calls, dead
-// letters, statistics, the data summary and worker names. An edge authenticates the caller and forwards the
-// HTTP request with the Ask RPC, as a wire.AskRequest. The wire.AskResponse holds the HTTP response.
+// letters (calls that failed permanently), statistics, the data summary and worker names. An edge (a proxy
+// node) authenticates the caller and forwards the HTTP request with the Ask RPC, as a wire.AskRequest. The
+// wire.AskResponse holds the HTTP response.
+//
+// A worker is a replica that connects to an edge and registers under a function name. To redrive a dead
+// letter is to requeue it.
 package httpapi
 
 import (
@@ -84,6 +88,7 @@ func Surface() (lines []string) {
 			lines = append(lines, surface.DescribeJSON("json "+name, responseType)...)
 		}
 	}
+	// Package dataapi serves this route, so it is not in the route table.
 	return append(lines, surface.DescribeJSON("json GET /data/sets", []data.ListEntry{})...)
 }
 

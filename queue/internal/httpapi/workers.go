@@ -12,10 +12,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// workerName describes a function name that workers have registered. It is one element of GET /workers.
+// workerName describes a function name that workers (replicas that connect to a proxy node to receive calls)
+// have registered. It is one element of GET /workers.
 type workerName struct {
 	Name             string `json:"Name"`
-	QuotaOwner       string `json:"Holder"` // an API key holder, a namespace or all external workers
+	QuotaOwner       string `json:"Holder"` // whose quota the name counts against, such as an API key's holder
 	ConnectedWorkers int    `json:"Workers"`
 	// HasStoredCalls is set if unfinished calls or dead letters are stored under the name.
 	HasStoredCalls bool `json:"HasCalls"`

@@ -27,7 +27,8 @@ type Node interface {
 	CommitIndex() uint64
 	// ClockSkews returns the offset of each other node's clock from this node's, by node name.
 	ClockSkews() map[string]time.Duration
-	// SkewedClocks returns the members whose clocks are too far off for them to become the leader.
+	// SkewedClocks returns the members whose clocks are too far off for them to become the leader, each with
+	// its distance from a trusted clock. Unlike ClockSkews, it may include this node.
 	SkewedClocks() map[string]time.Duration
 	Name() string
 	// DiskStatus returns the usage of the data disk, how critical that usage is, and the size in bytes of the
@@ -35,8 +36,8 @@ type Node interface {
 	DiskStatus() (space disk.Space, level disk.Level, ballast int64)
 	// WriteStallDuration returns the duration of a disk write that is taking too long, or 0 if there is none.
 	WriteStallDuration() time.Duration
-	// VotingStatus reports whether this node takes part in elections, and returns the name of its admission
-	// state.
+	// VotingStatus reports whether this node takes part in elections: it must be a Raft voter, and its data
+	// directory must be known to be complete. admissionState names the state of the latter check.
 	VotingStatus() (isVoting bool, admissionState string)
 	// StateFileSize returns the size of the state file and the free space within it, in bytes.
 	StateFileSize() (file, free int64)
@@ -53,7 +54,8 @@ type Sources struct {
 		// without getting one. It returns nil on a follower.
 		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
-	RaftLog   interface{ LogStats() raftnode.LogStats }
+	RaftLog interface{ LogStats() raftnode.LogStats }
+	// BusServer is this node's embedded server for the message bus (NATS).
 	BusServer interface {
 		// Peers returns the names of the other nodes to which this node's bus server is connected.
 		Peers() []string
@@ -63,10 +65,11 @@ type Sources struct {
 	// BusClient is this node's bus client. Overruns counts how often it was too slow to read its messages.
 	BusClient interface{ Overruns() uint64 }
 	Table     Table
-	Names     *naming.Resolver
+	// Names translates the names under which calls are stored to those that operators see.
+	Names *naming.Resolver
 }
 
-// Table is the function table.
+// Table is the function table, the list of all functions and their replicas.
 type Table interface {
 	// Synced reports whether this node has received the complete table.
 	Synced() bool
@@ -162,7 +165,7 @@ var (
 	diskBallastBytes  = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
 	writeStallSeconds = newDesc("slimfaas_queue_write_hanging_seconds",
 		"How long a write to the data directory has been taking too long; 0: none.")
-	isVoter = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
+	takesPartInElections = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
 
 	busPeers         = newDesc("slimfaas_bus_peers", "Nodes with an open route to this one.")
 	busClients       = newDesc("slimfaas_bus_clients", "Open client connections of this node's bus.")
@@ -180,7 +183,8 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 		uploadBytes, sessions, isLeader, term, commitIndex, concurrencySlotsInUse, pendingGrants, edgeStreams,
 		attemptsGrantedOnAccept, functionTableSynced,
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
-		clockSkew, clockWithinTolerance, diskUsedRatio, diskPressureLevel, diskBallastBytes, writeStallSeconds, isVoter,
+		clockSkew, clockWithinTolerance, diskUsedRatio, diskPressureLevel, diskBallastBytes, writeStallSeconds,
+		takesPartInElections,
 		busPeers, busClients, busSlowConsumers, busOverruns,
 		dataItems, dataBytes, dataUsedBytes, dataIdempotencyKeys,
 	} {
@@ -209,6 +213,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var dataMetrics []prometheus.Metric
 	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
+		// usePublicNames needs the home namespace, the Kubernetes namespace whose workloads are stored
+		// without a suffix. This call caches it from the state machine, which it does not change.
 		c.sources.Names.LoadHomeNamespace(m)
 		index, hash, functions = m.AppliedIndex(), m.Hash(), m.Counters()
 		unfinished, finished, deadCalls = m.CallCounts()
@@ -290,7 +296,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(diskBallastBytes, float64(ballastBytes))
 	gauge(writeStallSeconds, c.sources.Node.WriteStallDuration().Seconds())
 	voting, _ := c.sources.Node.VotingStatus()
-	gauge(isVoter, boolToFloat(voting))
+	gauge(takesPartInElections, boolToFloat(voting))
 	gauge(busPeers, float64(len(c.sources.BusServer.Peers())))
 	gauge(busClients, float64(c.sources.BusServer.ClientCount()))
 	counter(busSlowConsumers, uint64(max(0, c.sources.BusServer.SlowConsumerCount())))
@@ -299,7 +305,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 
 // usePublicNames replaces the names in functions, which are those under which calls are stored, with the
 // names that operators see. It returns oldestWait keyed by the new names. Two deleted functions may have the
-// same public name. Only the first keeps it, because a duplicate series would fail the scrape.
+// same public name. The later one then gets an "@" appended, because a duplicate series would fail the
+// scrape.
 func (c Collector) usePublicNames(
 	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
 ) map[string]time.Duration {

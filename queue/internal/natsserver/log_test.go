@@ -19,6 +19,7 @@ import (
 func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	const connections = 100
+	// keys holds a NATS key pair for each client role.
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	var log logBuffer
 	s, err := Start(t.Context(), Config{
@@ -40,6 +41,7 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 		_, _ = io.Copy(io.Discard, c) // wait until the server rejects the missing certificate
 		_ = c.Close()
 	}
+	// A line's "repeated" attribute is the number of similar lines that were suppressed.
 	repeatedPattern := regexp.MustCompile(`repeated=(\d+)`)
 	lineCount := 0
 	defer func() {

@@ -15,9 +15,10 @@ import (
 // This file keeps a wrong wall clock out of the replicated state. Any node may win an election, because the
 // node with the wrong clock may be the only one with the whole log. But the winner serves nothing until its
 // clock is trusted, which means that a majority of voters agrees with it. Otherwise it transfers the
-// leadership.
+// leadership. A period is a span of time during which the leader serves requests under one clockLease.
 //
-// The state's clock is the time in the replicated state machine, which advances with the timestamps of log
+// A sample is a reading of another node's clock, and a verdict is the result of comparing the samples. The
+// state's clock is the time in the replicated state machine, which advances with the timestamps of log
 // entries.
 
 const (
@@ -60,6 +61,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			// Sample the peers again: if all clocks have jumped together, only the old samples disagree.
 			n.peers.sampleClocks(ctx)
 		}
+		// Round(0) strips the monotonic reading, so that differences use the wall clock.
 		lease := clockLease{
 			grantedAtWall: n.config.Clock().Round(0), grantedAtMonotonic: time.Now(), clockWasInDoubt: attempt > 0,
 		}
@@ -129,6 +131,7 @@ func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
 // needsRewind reports whether the state's clock is ahead of wallNow and can be set back. That takes a
 // RewindClock log entry, so every member must be able to read this command, and the disk must have space.
 func (n *Node) needsRewind(wallNow time.Time) bool {
+	// CommonEncoding is the newest version of the command encoding that every member can read.
 	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock &&
 		n.disk.Level() < disk.LevelHaltLog
 }

@@ -35,7 +35,12 @@ func randomID() string {
 }
 
 // checkDataDir verifies that the data directory's identity file matches the copy of it that is stored with
-// the Raft log, verifies the log, and sets the node's initial admission state.
+// the Raft log, verifies the log, and sets the node's initial admission state. libraryConfig is the
+// configuration of the Raft library.
+//
+// The identity file records which node and cluster the directory belongs to, and its epoch. The admission
+// state determines whether the node may accept log entries and vote, which is unsafe if its directory was
+// lost or replaced by an older copy. To refill a directory is to fill it with the leader's data.
 func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	dir := n.config.Dir
 	identity, hasIdentity, err := disk.ReadIdentity(dir)
@@ -164,6 +169,7 @@ func (n *Node) updateIdentity(modify func(*disk.Identity)) error {
 	defer n.identityMu.Unlock()
 	identity := *n.identity.Load()
 	modify(&identity)
+	// If the disk is full, this frees the ballast, a file that reserves space, and writes again.
 	if err := n.disk.WriteUsingBallast(func() error { return disk.WriteIdentity(n.config.Dir, identity) }); err != nil {
 		return err
 	}
@@ -171,8 +177,8 @@ func (n *Node) updateIdentity(modify func(*disk.Identity)) error {
 	return nil
 }
 
-// recordClusterID writes the installation ID to the identity file once it is known. It stops the node if the
-// state belongs to another installation.
+// recordClusterID writes the cluster ID from the replicated state to the identity file once it is known. It
+// stops the node if the state belongs to another cluster than the directory.
 func (n *Node) recordClusterID() {
 	clusterID, identity := n.clusterID(), n.identity.Load()
 	switch {

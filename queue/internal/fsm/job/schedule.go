@@ -63,7 +63,7 @@ func (s *State) SchedulesWithKey(key []byte, callerKind wire.CallerKind) (matchi
 }
 
 // putSchedules adds the schedules atomically. Schedules with an idempotency key replace all others with the
-// same key.
+// same key. Here and below, e is the Raft log entry being applied, through which records are written.
 func (s *State) putSchedules(e *fsm.Entry, c *wire.JobPut) fsm.Result {
 	for _, sched := range c.GetSchedules() {
 		if len(sched.GetId()) != len(raftcmd.ID{}) || sched.GetJob() == "" {
@@ -150,6 +150,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 	// position misses no schedule.
 	e.Put([]byte{keyPrefixLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	s.saveSchedule(e, sched)
+	// An event without a run ID means that the schedules have changed.
 	e.Notify(ChangeEvent{})
 }
 
@@ -199,6 +200,7 @@ func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobS
 // fireSchedule submits the run for one due time of a schedule, and atomically records that time so that it
 // cannot fire again.
 func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
+	// The epoch is the fencing token of the scaler that sent the command. A former leader's is too low.
 	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}
@@ -221,6 +223,7 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 		return submitResult
 	}
 	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
+		// Callback is the async call that reports the end of the cancelled run to a function.
 		s.cancelRun(e, &wire.JobCancel{Id: previousRun, Callback: c.GetCallback()})
 	}
 	sched.LastUnixMs, sched.LastRun = c.GetInstantUnixMs(), submitResult.ID[:]
@@ -228,6 +231,7 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 	run := s.runs[submitResult.ID]
 	run.Schedule, run.InstantUnixMs = sched.GetId(), sched.GetLastUnixMs()
 	s.saveRun(e, run)
+	// Count the run among those that the job's schedules have started.
 	s.getOrCreateJob(run.GetJob()).Scheduled++
 	s.saveCounters(e, run.GetJob())
 	return submitResult

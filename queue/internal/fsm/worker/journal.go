@@ -10,8 +10,10 @@ import (
 // maxJournalEntries is the number of changes after which the older half of the journal is dropped.
 const maxJournalEntries = 8192
 
-// journal lists the functions that recent commands changed, so that scalers need not read all functions after each
-// registration. It is a cache in memory: no command reads it, and it may differ from node to node.
+// journal lists the functions that recent commands changed, so that scalers, which poll Changes to build the
+// function table, need not read all functions each time a worker registers. A worker is a replica that
+// connects to a proxy node and registers under a function name. The journal is a cache in memory: no command
+// reads it, and it may differ from node to node.
 type journal struct {
 	revisionBeforeCommand uint64 // the state's revision when the current command began
 	entries               []journalEntry
@@ -57,8 +59,9 @@ func (j *journal) changedSince(revision uint64) map[string]bool {
 	return changedFunctions
 }
 
-// revision returns a hash that identifies the content of all records. It is the same on every node. Revisions
-// can be compared only for equality, because they do not increase.
+// revision returns a hash that identifies the content of all function and worker records. It is the same on
+// every node. Revisions can be compared only for equality, because they do not increase. Adding 1 keeps the
+// empty state from having revision 0, which a reader passes when it knows none.
 func (s *State) revision() uint64 { return s.hashSum + 1 }
 
 // Changes returns the functions and workers that have changed since knownRevision, with Partial set, or all

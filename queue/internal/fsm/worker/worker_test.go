@@ -14,7 +14,8 @@ import (
 
 const retentionMs = 1000
 
-// fixture is a state machine with the worker kind and one edge session, and the records that it has written.
+// fixture is a state machine with this package's Kind (a pluggable part of the state), and the records that
+// it has written. It has the session of one edge, the proxy node to which the workers are connected.
 type fixture struct {
 	*State
 	t       *testing.T
@@ -38,6 +39,7 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {
+		// The first byte of a key is the number of the Kind. A nil value deletes the record.
 		if op.Bucket == fsm.BucketKindRecords && op.Value == nil {
 			delete(fx.records, string(op.Key[1:]))
 		} else if op.Bucket == fsm.BucketKindRecords {
@@ -67,6 +69,7 @@ func (fx *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
 }
 
 // wantJoinVerdict registers a worker of function "f", and checks whether it is accepted or why it is refused.
+// id is the worker's ID, and configuration stands for the fingerprint of the function's settings.
 func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
 	fx.t.Helper()
 	result := fx.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
@@ -74,6 +77,7 @@ func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wir
 		Function:  &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
 		CallsWait: fx.machine.CountersOf("f").Unfinished() > 0, // the function has unfinished calls
 	}})
+	// The result of a join carries the verdict in its Count field.
 	if got := wire.WorkerVerdict(result.Count); got != want {
 		fx.t.Errorf("%s of %q with %q: %v, want %v", id, namespace, configuration, got, want)
 	}
@@ -93,12 +97,14 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx.wantJoinVerdict("2", "a", "y", configConflict)
 	fx.wantJoinVerdict("2", "b", "x", namespaceConflict)
 	fx.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f"})
+	// Leaves lists the IDs of the workers that disconnect. Repeated and unknown IDs are ignored.
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
 	fx.wantJoinVerdict("2", "b", "x", namespaceConflict)
 	fx.wantJoinVerdict("2", "a", "y", registered)
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
 	fx.nowMs += retentionMs
+	// List omits its lists if the revision is the one passed to it. 0 stands for none.
 	if expiredNames, list := ExpiredNames(fx.machine, fx.nowMs), fx.List(fx.nowMs, 0); expiredNames != nil ||
 		len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", expiredNames, list)
@@ -112,6 +118,7 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx := newFixture(t)
 	fx.wantJoinVerdict("1", "", "", registered)
 	withWorker := fx.List(fx.nowMs, 0)
+	// Orphans are workers whose edge's session has ended.
 	if RemoveOrphansCommand(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
 		fx.List(fx.nowMs, withWorker.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", withWorker)
@@ -127,6 +134,7 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	if fx.List(fx.nowMs, 0).GetRevision() == withoutWorker.GetRevision() {
 		t.Error("the revision did not change when the function expired")
 	}
+	// Forget lists the functions to delete.
 	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.nowMs)})
 	if len(fx.records) > 0 {
 		t.Errorf("records stay: %q", fx.records)
@@ -144,6 +152,8 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	}
 	fx.apply(raftcmd.Accept{ID: id, Function: "f"})
 	reportSuccess("f", fsm.NotFound)
+	// Grant starts an attempt and returns its fencing token. The attempt fails, and the call waits for a
+	// retry.
 	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).IssuedID
 	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
 	reportSuccess("other", fsm.NotFound)

@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// A follower confirms this node's leadership by responding in the same Raft term. Only responses to requests
+// that were sent after a given time count.
 func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 	t.Parallel()
 	var c Confirmations
@@ -17,6 +19,7 @@ func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 		}
 	}
 	wantConfirmations("no responses", 3, 0)
+	// The arguments are the follower, when the request was sent, the request's term and the response's term.
 	c.Record("b", start.Add(-time.Second), 3, 3)
 	c.Record("c", start, 3, 3)
 	wantConfirmations("responses to requests sent at or before the start", 3, 0)

@@ -56,6 +56,7 @@ func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
 	if err := s.Flush(s.AppliedIndex()); err != nil { // also waits for layers already being written
 		return nil, fmt.Errorf("flushing for a snapshot: %w", err)
 	}
+	// maxLogIndex is above every index, so no reference remains.
 	if err := s.copyAllFromLog(maxLogIndex); err != nil {
 		return nil, fmt.Errorf("completing the file for a snapshot: %w", err)
 	}
@@ -256,6 +257,7 @@ func (i *IncomingSnapshot) Cancel() error {
 func (s *Store) InstallIncoming() error {
 	s.mu.Lock()
 	s.installingSnapshot = true
+	// Wait until the sealed layer, the write buffer that is being written to the old file, is done.
 	for s.sealed != nil && s.err == nil {
 		s.changed.Wait()
 	}
@@ -273,6 +275,7 @@ func (s *Store) InstallIncoming() error {
 		s.err = fmt.Errorf("adopting the received state: %w", err)
 		return s.err
 	}
+	// Discard the buffered writes in the active layer, which belong to the old state.
 	s.active, s.appliedIndex, s.durableIndex, s.flushTarget = newLayer(), appliedIndex, appliedIndex, appliedIndex
 	return nil
 }
@@ -292,6 +295,7 @@ func (s *Store) replaceFile() (appliedIndex uint64, err error) {
 		return 0, err
 	}
 	s.db = db
+	// The references are those from the file to payloads that are stored only in the Raft log.
 	return appliedIndex, s.countAndCheckReferences()
 }
 

@@ -14,6 +14,7 @@ import (
 func TestReadPart(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
+	// Append records 5 and 6. ReadPart takes a record's index and a byte offset within it.
 	log.append(5, "the first record", "the second")
 	part := make([]byte, 5)
 	if err := log.ReadPart(5, 4, part); err != nil || string(part) != "first" {
@@ -27,6 +28,7 @@ func TestReadPart(t *testing.T) {
 			t.Errorf("at %d, outside of the record: %v", offset, err)
 		}
 	}
+	// TruncateFront removes the records up to and including the given index.
 	if err := log.TruncateFront(5); err != nil {
 		t.Fatal(err)
 	}
@@ -35,6 +37,7 @@ func TestReadPart(t *testing.T) {
 	}
 }
 
+// The tail is the longest suffix of the log that fits into a given number of bytes.
 func TestTailFitsRequestedSize(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
@@ -103,6 +106,7 @@ func TestConcurrentReadsDuringTruncation(t *testing.T) {
 		next += 3
 		newestIndex.Store(next - 1)
 		if next%7 == 0 {
+			// TruncateBack removes the records from the given index onward.
 			if err := log.TruncateBack(next - 2); err != nil {
 				t.Fatal(err)
 			}
@@ -136,6 +140,7 @@ func TestTruncateAndCloseWaitForReaders(t *testing.T) {
 			for next := uint64(4); len(log.segments) == 1; next++ {
 				log.append(next, strings.Repeat("x", 1000))
 			}
+			// Act as a reader: locateForRead returns with segment.readMu held for reading.
 			segment, _, _, err := log.locateForRead(3)
 			if err != nil {
 				t.Fatal(err)
