@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// nearlyFullPercent is the usage from which the store is reported as nearly full, before any write is
-	// refused.
+	// nearlyFullPercent is the usage from which the store (the values and files of the /data API) is reported
+	// as nearly full, before any write is refused.
 	nearlyFullPercent = 95
 	// refusalReportPeriod is how long the store is reported as full after a refused write, unless that write
 	// would fit by then.
@@ -20,7 +20,8 @@ const (
 // empty store.
 type refusedWrite struct {
 	refusedAt time.Time
-	bytes     uint64
+	// bytes is what the write would have counted against the capacity.
+	bytes uint64
 }
 
 // FullStoreStatus describes the store if it is full or nearly full, and otherwise returns nil.
@@ -30,7 +31,8 @@ func (s *Service) FullStoreStatus(now time.Time) *wire.FullDataStore {
 	if usedBytes == 0 { // an empty store is not full, even if its capacity is 0
 		return nil
 	}
-	// ChargedBytes(0) is what even an empty item counts against the capacity.
+	// The capacity depends on usedBytes, because it is limited to half of the sum of used and available disk
+	// space. ChargedBytes(0) is what even an empty item counts against the capacity.
 	capacity, neededBytes := s.capacityBytes(usedBytes), datafsm.ChargedBytes(0)
 	if lastRefused := s.lastRefusedWrite.Load(); lastRefused != nil &&
 		now.Sub(lastRefused.refusedAt) < refusalReportPeriod {

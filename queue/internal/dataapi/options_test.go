@@ -38,6 +38,8 @@ func newWritableService(capacity uint64) (*writableNode, *Service) {
 // writeValue writes a value of this size, and returns its ETag, or 0 if the write is refused.
 func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	t.Helper()
+	// The SETS table holds plain values. The last argument is the read barrier, which has nothing to wait for
+	// without Raft.
 	write, refusal, err := s.Prepare(&wire.DataRequest{
 		Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(id), Body: make([]byte, size),
 	}, func() error { return nil })
@@ -71,6 +73,8 @@ func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 	}
 }
 
+// The sequence is the replicated counter from which ETags are issued. Raising it to the floor must take only
+// one log entry.
 func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	t.Parallel()
 	node, s := newWritableService(1 << 20)
@@ -86,8 +90,9 @@ func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 	t.Parallel()
 	_, s := newWritableService(100_000)
 	for i, step := range []struct {
-		id                       string
-		size                     int
+		id   string
+		size int
+		// checkAfter is how long after the write the status is requested.
 		checkAfter               time.Duration
 		wantReport, wantRefusing bool
 	}{
@@ -107,6 +112,8 @@ func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 	}
 }
 
+// A file's Content-Encoding is stored as a parameter of its content type. joinEncoding adds the parameter,
+// and splitEncoding removes it.
 func FuzzEncodingRoundTrip(f *testing.F) {
 	f.Add("text/plain; charset=utf-8", "gzip, br")
 	f.Add(`text/plain; slimfaas-content-encoding="a"`, "gzip")

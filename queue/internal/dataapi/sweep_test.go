@@ -30,7 +30,7 @@ func (n *localNode) Propose(_ context.Context, commands []raftcmd.Command) ([]fs
 
 // The sweeper frees the parts of replaced files in batches. An expired value must be removed along with the
 // first batch, not after the last.
-func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
+func TestSweepFreesFilesInBatchesWithoutDelayingExpiry(t *testing.T) {
 	t.Parallel()
 	node := &localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}
 	s := New(node, Limits{}, slog.New(slog.DiscardHandler))
@@ -45,6 +45,8 @@ func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 	}
 	const replacedVersions = 3 * maxFilesFreedPerEntry
 	for i := range replacedVersions + 1 {
+		// Upload one part (a chunk of content), then store the upload as the file "frame", which replaces the
+		// previous version. EndUnixMs is an expiry time.
 		id := fmt.Appendf(nil, "%016d", i)
 		apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: &wire.DataPart{
 			Id: id, Data: []byte("x"), EndUnixMs: oneMinuteAgo.Add(time.Hour).UnixMilli(),
@@ -66,6 +68,7 @@ func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 			t.Errorf("the expired value is still there after entry %d", logEntries)
 		}
 	}
+	// The time is the earliest at which files may be freed.
 	s.sweep(t.Context(), oneMinuteAgo)
 	if logEntries != replacedVersions/maxFilesFreedPerEntry || state.UsedBytes() > 2*datafsm.ChargedBytes(1) {
 		t.Errorf("after %d entries, %d bytes are used", logEntries, state.UsedBytes())

@@ -1,7 +1,9 @@
-// Package dispatch runs on the queue's leader and decides which edge delivers which async call to which
-// replica. It manages concurrency slots, retries and session timeouts, and reports demand (the number of
-// unfinished calls of each function) to the scalers. A grant is the permission for one edge to make one
-// attempt. The package proposes commands to the Raft log, but never changes the state machine directly.
+// Package dispatch runs on the queue's leader and decides which edge (proxy process) delivers which async
+// call to which replica of a function. It manages concurrency slots, retries and session timeouts, and
+// reports demand (the number of unfinished calls of each function) to the scalers, which start and stop
+// replicas. A session is the registration of one edge or scaler process, kept alive by heartbeats. A grant is
+// the permission for one edge to make one attempt. The package proposes commands to the Raft log, but never
+// changes the state machine directly.
 //
 // The package has two layers, in separate files. The assigner makes all decisions, takes the time as an
 // argument, and never blocks. The Dispatcher wraps it with streams, timers and proposals. TestAssignerIsPure
@@ -34,8 +36,9 @@ const (
 	proposeRetryDelay = 50 * time.Millisecond
 	// minReportInterval coalesces demand reports when counts change faster than receivers can react.
 	minReportInterval = 20 * time.Millisecond
-	// minHintInterval coalesces change hints, the bus messages that tell scalers to reread replica overrides,
-	// locks or job runs. It is short because a caller may be waiting for a job run to start.
+	// minHintInterval coalesces change hints, the bus messages that tell scalers to reread overrides (replica
+	// counts set by operators), locks or job runs. It is short because a caller may be waiting for a job run
+	// to start.
 	minHintInterval = 5 * time.Millisecond
 	// maxDeletionsPerCommand limits how much one CollectGarbage or Purge command deletes.
 	maxDeletionsPerCommand = 10_000
@@ -73,9 +76,10 @@ type Config struct {
 	NodeName string
 	Raft     RaftNode
 	Table    Table
-	Names    *naming.Resolver
-	Bus      Bus
-	Limits   Limits
+	// Names converts between the public names of functions and the names under which their calls are stored.
+	Names  *naming.Resolver
+	Bus    Bus
+	Limits Limits
 	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
 	// or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
@@ -119,6 +123,8 @@ func (d *Dispatcher) RunAsLeader(ctx context.Context) {
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
+		// Stored names are relative to the home namespace, the Kubernetes namespace whose functions are
+		// stored without a suffix.
 		d.config.Names.LoadHomeNamespace(m)
 		a = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
 		a.lookupByTableName = d.config.Table.ByTableName
@@ -290,6 +296,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 		}
 		d.addLongestWaits(demands)
 		d.usePublicNames(demands)
+		// A report that does not fit in one bus message is sent in several parts.
 		for _, r := range splitReport(demands, isFullReport) {
 			sequence++
 			r.Node, r.Term, r.Sequence = d.config.NodeName, term, sequence
@@ -467,8 +474,9 @@ type Stats struct {
 	Attempts      int // attempts in progress, including those that await a callback
 	PendingGrants int // grants being proposed
 	Sessions      int
-	Streams       int
-	DirectGrants  uint64 // first attempts granted on submission, since the process started
+	// Streams is the number of edges whose delivery stream is connected.
+	Streams      int
+	DirectGrants uint64 // first attempts granted on submission, since the process started
 }
 
 // Stats returns the current values.

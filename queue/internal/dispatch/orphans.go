@@ -12,7 +12,7 @@ import (
 const maxOrphansPerRound = 2048
 
 // isLongDeleted reports whether the queue's function has been missing from the function table for at least
-// OrphanedCallTimeout.
+// OrphanedCallTimeout. q.Spec is nil while the function is missing.
 func (a *assigner) isLongDeleted(q *functionQueue, now time.Time) bool {
 	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() &&
 		now.Sub(q.missingSince) >= a.limits.OrphanedCallTimeout
@@ -43,10 +43,10 @@ func (a *assigner) findOrphans(now time.Time) []queuedCall {
 	return orphans
 }
 
-// expireOrphans turns the calls in expiredIDs into dead letters. It does so by starting an attempt (a grant)
-// that is never sent to an edge, and that finishOrphan fails as soon as it is committed. A grant needs a live
-// session as its owner, and any will do. If there is none, nothing happens, since the calls could not have
-// been delivered either.
+// expireOrphans turns the calls in expiredIDs, which are orphans at least OrphanedCallTimeout old, into dead
+// letters. It does so by starting an attempt (a grant) that is never sent to an edge, and that finishOrphan
+// fails as soon as it is committed. A grant needs a live session of an edge or a scaler as its owner, and any
+// will do. If there is none, nothing happens, since the calls could not have been delivered either.
 func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) {
 	var ownerSession *session
 	for _, s := range a.sessions {
@@ -66,11 +66,14 @@ func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) 
 		for q.dueCalls.Len() > 0 {
 			call := q.dueCalls.Pop()
 			switch {
+			// A cancelled call that was still in the heap is dropped.
 			case q.consumeCancelled(call.seq):
 			case !expiredIDs[call.id]:
 				unexpiredCalls = append(unexpiredCalls, call)
 			default:
 				grant := &pendingGrant{queuedCall: call, functionQueue: q, session: ownerSession, isOrphan: true}
+				// Like any grant, it takes a concurrency slot and counts towards the session's load (its
+				// undecided attempts). finishOrphan releases both.
 				q.acquireSlot(grant.replica)
 				ownerSession.load++
 				a.pendingGrants[call.id] = grant

@@ -12,9 +12,9 @@ import (
 )
 
 // pauseTracker tracks when operators paused functions, because that time does not count towards a call's
-// maximum age. The state machine stores a pause as a replica override with a special name, which package hold
-// parses. The stored expiry of a call never changes; the leader extends it before it decides that the call
-// has expired.
+// maximum age. The state machine stores a pause as an override (normally a replica count set by an operator)
+// with a special function name, which package hold parses. The stored expiry of a call never changes; the
+// leader extends it before it decides that the call has expired.
 type pauseTracker struct {
 	byOverrideName    map[string]hold.Pause
 	byFunction        map[string][]hold.Pause // cache, sorted by start; nil if it must be rebuilt
@@ -37,7 +37,8 @@ func (p *pauseTracker) applyOverride(override fsm.Override) bool {
 	return true
 }
 
-// pausesOf returns the pauses of the function with this stored name, sorted by start time.
+// pausesOf returns the pauses of a function, sorted by start time. function is the name under which its calls
+// are stored (see package naming).
 func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 	if p.byFunction == nil {
 		p.byFunction = map[string][]hold.Pause{}
@@ -62,6 +63,7 @@ func (p *pauseTracker) extendExpiry(function string, enqueuedAtMs, expiresAtMs i
 	if expiresAtMs == 0 {
 		return 0
 	}
+	// Paused time before countedUntil precedes the call or has already been added.
 	countedUntil := enqueuedAtMs
 	for _, pause := range p.pausesOf(function) {
 		switch {

@@ -8,7 +8,7 @@ import (
 
 // After the clock is set back, due times and idempotency keys keep their values, but the time of the last
 // activity is lowered so that new activity is recorded again.
-func TestRewindClockKeepsDeadlinesAndResetsHighWaterMarks(t *testing.T) {
+func TestRewindClockKeepsDeadlinesAndLowersLastActivity(t *testing.T) {
 	t.Parallel()
 	const correctMs, aheadMs = int64(1e12), int64(2e12)
 	m := New()
@@ -28,6 +28,7 @@ func TestRewindClockKeepsDeadlinesAndResetsHighWaterMarks(t *testing.T) {
 	apply(aheadMs, recordActivity(aheadMs))
 
 	apply(correctMs, raftcmd.RewindClock{ToUnixMs: correctMs})
+	// A rewind to a later time must be ignored.
 	apply(correctMs, raftcmd.RewindClock{ToUnixMs: aheadMs})
 	if m.NowUnixMs() != correctMs {
 		t.Fatalf("the clock is at %d, want %d", m.NowUnixMs(), correctMs)

@@ -25,6 +25,8 @@ func (s memStore) applyOps(ops []Op) {
 	}
 }
 
+// forEachRecord yields the records in the order that Load requires. It omits payloads, which Load does not
+// need.
 func (s memStore) forEachRecord(yield func(Op) error) error {
 	for b := range NumBuckets {
 		keys := make([]string, 0, len(s[Bucket(b)]))
@@ -50,7 +52,8 @@ type generator struct {
 	*rand.Rand
 	machine *Machine
 	lastID  uint64
-	// omitCaller makes Accept commands carry no caller, like those of older releases.
+	// omitCaller makes Accept commands, which enqueue calls, say nothing about who sent the call, like those
+	// of older releases.
 	omitCaller bool
 }
 
@@ -69,6 +72,8 @@ func (g *generator) recentID() (id raftcmd.ID) {
 	return id
 }
 
+// randomSession usually returns the ID of an existing session. Otherwise it returns a recent log index, which
+// may or may not be a session's ID.
 func (g *generator) randomSession() uint64 {
 	sessions := g.machine.Sessions()
 	if len(sessions) == 0 || g.IntN(10) == 0 {
@@ -103,6 +108,7 @@ func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
 			ID: g.recentID(), Outcome: raftcmd.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)),
 			NextAttemptUnixMs: nowMs + int64(g.IntN(5000)),
 		}
+		// Fence is the attempt's fencing token, the log index of its Grant. It is usually the right one.
 		if c, ok := g.machine.Call(f.ID); ok && g.IntN(4) > 0 {
 			f.Fence = c.Fence
 		} else {
@@ -125,6 +131,7 @@ func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
 		return raftcmd.Purge{DeadLetterSelector: g.randomDeadLetterSelector()}
 	case roll < 87:
 		return raftcmd.OpenSession{
+			// Incarnation identifies one run of a process. Kind is 1 for an edge and 2 for a scaler.
 			Name: g.randomName("s-", 4), Incarnation: g.randomName("i-", 2), Kind: uint8(1 + g.IntN(2)),
 		}
 	case roll < 89:
@@ -175,9 +182,11 @@ func (g *generator) randomUploadCommand() raftcmd.Command {
 	case 2, 3:
 		return g.withRandomCaller(raftcmd.Accept{
 			ID: u.ID, Function: g.randomName("f-", 3), Payload: []byte("head"), AcceptOptions: g.randomOptions(1_000_000),
+			// The size is wrong one time in five.
 			Body: raftcmd.Body{Parts: u.Parts, Size: u.Bytes + uint64(g.IntN(5)/4), Checksum: g.Uint32()},
 		})
 	default:
+		// The part number is usually the next one, and sometimes off by one.
 		part.ID, part.Session, part.Number = u.ID, u.Session, u.Parts+uint32(g.IntN(8)/7)-uint32(g.IntN(8)/7)
 		if size := uint64(g.machine.uploads[u.ID].partSize); g.IntN(8) > 0 {
 			part.Data = make([]byte, size)

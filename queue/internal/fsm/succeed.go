@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// MarkSucceeded finishes a call of the given function as Succeeded, even if it is waiting for a retry. The
-// result is NotFound if the call has never been attempted or has already finished.
+// MarkSucceeded finishes a call of the given function as Succeeded, even if it is waiting for a retry. status
+// is the HTTP status to record. The result is NotFound if the call has never been attempted or has already
+// finished, and otherwise the zero Result, which means OK.
 func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
 	c, ok := e.applier.findForUpdate(id)
 	if !ok || !c.toCall().IsUnfinishedAndAttempted(function) {
@@ -17,5 +18,6 @@ func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Res
 // IsUnfinishedAndAttempted reports whether c is an unfinished call of the given function for which an attempt
 // has started, so that the function may have received it.
 func (c Call) IsUnfinishedAndAttempted(function string) bool {
+	// The unfinished states are declared before Succeeded.
 	return c.Function == function && c.State < Succeeded && c.StartedUnixMs != 0
 }

@@ -22,7 +22,8 @@ that knows of most entries.
 With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
 `
 
-// clusterStatus combines the responses of all nodes. `queue status --json` prints it.
+// clusterStatus combines the responses of all nodes. `queue status --json` prints it. InstallationID
+// identifies the cluster.
 type clusterStatus struct {
 	InstallationID   string         `json:"Installation"`
 	Leader           string         `json:"Leader"`
@@ -44,10 +45,12 @@ type memberStatus struct {
 	AppliedIndex         uint64 `json:"Applied"`
 	LagEntries           int64  `json:"Lag"`       // log entries behind the cluster's commit index
 	SinceLeaderContactMs int64  `json:"ContactMs"` // negative if there was no contact yet
-	UnfinishedCalls      uint64 `json:"Unfinished"`
-	DeadLetters          uint64 `json:"Dead"`
-	Version              string `json:"Version"`
-	ClockSkewMs          int64  `json:"ClockSkewMs,omitempty"` // offset from the other nodes; 0 if within tolerance
+	// UnfinishedCalls and DeadLetters (calls that failed permanently) are counted in this node's copy of the
+	// state.
+	UnfinishedCalls uint64 `json:"Unfinished"`
+	DeadLetters     uint64 `json:"Dead"`
+	Version         string `json:"Version"`
+	ClockSkewMs     int64  `json:"ClockSkewMs,omitempty"` // offset from the other nodes; 0 if within tolerance
 	// Error says why the node could not be queried.
 	Error string `json:"Error,omitempty"`
 }

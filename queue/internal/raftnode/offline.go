@@ -30,6 +30,8 @@ var (
 
 // offlineDir is the opened data directory of a stopped node.
 type offlineDir struct {
+	// identity is the content of the identity file, which says to which node and cluster the directory
+	// belongs.
 	identity       disk.Identity
 	identityErr    error // why identity could not be read
 	diskLog        *logstore.DiskLog
@@ -42,6 +44,7 @@ type offlineDir struct {
 
 // openOffline opens the data directory of a stopped node. It may repair crash damage.
 func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
+	// BoltFile (raft.db) holds the term and vote, so it exists even if the entries are in segment files.
 	if _, err := os.Stat(filepath.Join(dir, logstore.BoltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
 	}
@@ -98,7 +101,8 @@ func detectLogKind(dir string) (LogKind, error) {
 
 func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.diskLog.Close()) }
 
-// describeLog fills in the report's term, vote, log range, snapshots and membership.
+// describeLog fills in the report's term, vote, log range, snapshots and membership, and the size of the call
+// payloads that are stored only in the log.
 func (d *offlineDir) describeLog(r *Report) (err error) {
 	r.LogPayloadBytes = d.store.ReferencedBytes()
 	if r.Term, err = zeroIfNotFound(d.checksummedLog.GetUint64(keyCurrentTerm)); err != nil {
@@ -148,7 +152,7 @@ func nameForAddress(address string, members []Member) string {
 	return address
 }
 
-// zeroIfNotFound maps the stable store's error for a missing key to the value 0.
+// zeroIfNotFound maps the error for a key that is missing from raft.db to the value 0.
 func zeroIfNotFound(n uint64, err error) (uint64, error) {
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return 0, nil

@@ -29,6 +29,7 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 13))
 	nodes := startProcesses(t, 3, func(c *processConfig) { c.SnapshotEntries, c.PayloadBytes = 100, 2<<10 })
+	// history records the acknowledged writes of 16 concurrent writers.
 	history, stopWriters := startWriters(nodes, 16)
 	defer stopWriters()
 	waitForWrites := func(description string, additionalWrites int, timeout time.Duration) {
@@ -40,6 +41,7 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 	var slowestCatchUp time.Duration
 	installsObserved := 0
 	countSnapshotInstall := func(n *nodeProcess) {
+		// The response is the number of snapshots that the process has installed since it started.
 		if resp, _, err := n.request("restored", time.Second); err == nil && resp != "0" {
 			installsObserved++
 		}
@@ -103,6 +105,7 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 
 // appliedIndex returns a node's applied index, or 0 if it does not respond.
 func appliedIndex(n *nodeProcess) uint64 {
+	// The response has the form "appliedIndex hash unfinishedCalls".
 	resp, _, err := n.request("state", time.Second)
 	if err != nil {
 		return 0

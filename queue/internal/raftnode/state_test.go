@@ -38,6 +38,7 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	if restarted.AppliedIndex() != applied {
 		t.Fatalf("Applied() = %d", restarted.AppliedIndex())
 	}
+	// Payloads are looked up by sequence number, so this is the payload of the 20th call.
 	if payload, err := restarted.Payload(20); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
@@ -45,7 +46,9 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	c.mustPropose(acceptCallCommands(21, nil))
 }
 
-func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
+// The snapshot record is the file with the latest snapshot's metadata. The data itself is in the "state"
+// directory.
+func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	for i := range uint64(20) {
@@ -116,6 +119,7 @@ func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 // After a snapshot and a kill -9, the stored state must include every entry that was compacted.
 func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	t.Parallel()
+	// Keep as little log as possible after a snapshot.
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	for i := range uint64(40) {
 		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
@@ -127,6 +131,7 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	if err != nil || first < 10 {
 		t.Fatalf("the log was not compacted: begins at %d, %v", first, err)
 	}
+	// A copy of the running node's directory has what a kill -9 would leave.
 	crashImage := copyOpenDir(t, c.configs[0].Dir)
 	want := c.waitForEqualStates()
 	c.kill(0)
@@ -239,8 +244,8 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 	}
 }
 
-// The snapshot record is the file with the latest snapshot's metadata. An intact one from the same node may
-// still be older than the snapshot at which the log was compacted.
+// An intact snapshot record (the file with the latest snapshot's metadata) from the same node may still be
+// older than the snapshot at which the log was compacted.
 func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []LogKind{LogSegments, LogBolt} {

@@ -7,6 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
+// Nodes poll each other to exchange their statuses, normally every statusInterval, and less often while
+// neither status changes. In a status, DiskLevel says which usage limit the disk has reached, and Incarnation
+// identifies one run of the process.
 func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 	t.Parallel()
 	type status = admission.Status
@@ -40,6 +43,7 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 		filter.recordResponse("m", now, own, remote)
 		tc.changeOwn(&own)
 		tc.changeRemote(&remote)
+		// The peer's own poll delivers its new status.
 		filter.recordRequest("m", remote)
 		for range 2 { // an unanswered poll is required again
 			if got := filter.canSkip(tc.ownName, "m", now.Add(tc.elapsed), own); got != tc.wantSkip {
@@ -49,6 +53,8 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 	}
 }
 
+// A restarted node is Unconfirmed, and does not vote, until its peers confirm that its log was not rolled
+// back. It is then Admitted.
 func TestStatusPollIsNeverSkippedBeforeAdmission(t *testing.T) {
 	t.Parallel()
 	admitted := admission.Status{State: admission.Admitted.String()}

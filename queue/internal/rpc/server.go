@@ -36,13 +36,14 @@ const (
 	maxLongPollDuration = 60 * time.Second
 	// maxLongPolls limits the number of concurrent long polls.
 	maxLongPolls = 10_000
-	// maxOpsPerSubmit limits the operations of one Submit: a full batch, plus the frames into which the
-	// payload of one large call is split.
+	// maxOpsPerSubmit limits the operations of one Submit request: a full batch, plus the frames of one large
+	// call. Frames are the pieces, all sent in the same Submit, into which a payload over 256 KiB is split.
 	maxOpsPerSubmit = 2 * wire.MaxBatchOps
 	// maxRequestBytes limits the size of a request. It fits a full batch or one call with the largest
 	// payload.
 	maxRequestBytes = wire.MaxPayload + wire.MaxBatchBytes
-	// maxUploads limits the uploads in progress over all edges, because each has a record in memory.
+	// maxUploads limits the uploads in progress over all edges, because each has a record in memory. An
+	// upload stores a large request body in parts, ahead of the call that refers to it.
 	maxUploads = 4096
 	// maxNameBytes limits the name of a function, session or lock, in bytes.
 	maxNameBytes = 253
@@ -82,7 +83,8 @@ type Node interface {
 	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every member
 	// can read, or 0 if a member does not have that state machine.
 	KindVersion(kind string) uint8
-	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
+	// SequenceFloor is the number that new ETags of the /data API must exceed after a restore or a recovery,
+	// or 0. ETags are issued from a replicated counter, the sequence.
 	SequenceFloor() uint64
 	// BodyPart reads one part of the large request body stored under a sequence number.
 	BodyPart(seq uint64, number uint32) ([]byte, error)
@@ -110,6 +112,7 @@ type Dispatcher interface {
 	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
 	// replica counts.
 	Demand() (*wire.DemandReport, error)
+	// IsIdle reports whether this node is the leader and no function has unfinished calls.
 	IsIdle() bool
 	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
 	// nil if the call has to wait in the queue. Every reservation must be passed to CompleteReservation.
@@ -132,14 +135,15 @@ type Config struct {
 	TokensByRole map[string]string
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
 	WorkerFunctionRetention time.Duration
-	// MaxDepartedNames limits, per API key owner, the function names that are retained after their last
-	// worker has left. 0 means no limit.
-	MaxDepartedNames int
+	// MaxUnusedWorkerNames limits the function names that are retained after their last worker has left. It
+	// applies to each party that registers workers, such as the holder of an API key or a namespace. Beyond
+	// it, the oldest names without stored calls are deleted. 0 means no limit.
+	MaxDepartedNames/*→MaxUnusedWorkerNames*/ int
 	// MaxUnfinishedCalls limits the unfinished calls of all functions together. 0 means no limit.
 	MaxUnfinishedCalls uint64
-	// SharePercent is the quota, as a percentage of the queue's calls, bytes and idempotency keys, of each
-	// function and of all anonymous external callers together. 0 and 100 mean no quota.
-	SharePercent uint64
+	// QuotaPercent is the percentage of the queue's capacity, in calls, bytes and idempotency keys, that one
+	// function may use. All anonymous external callers together have the same quota. 0 and 100 mean no quota.
+	SharePercent/*→QuotaPercent*/ uint64
 	// MaxIdempotencyKeys limits the stored idempotency keys; beyond it, calls with a new key are refused. 0
 	// means no limit.
 	MaxIdempotencyKeys uint64
@@ -194,6 +198,8 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewWorkerServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
+	// The AskService handles HTTP requests that an edge forwards to the leader, such as those for dead
+	// letters.
 	mux.Handle(wireconnect.NewAskServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))

@@ -1,6 +1,8 @@
-// Package slots divides the concurrency limit of a function's sync calls among the edges. A Pool takes the
-// edges' reports and the current time, and returns the number of slots that each edge may use. It has no side
-// effects and is not replicated: after a leader change, the edges report the slots that they hold.
+// Package slots divides the concurrency limit of a function's sync calls (requests whose caller waits for the
+// response) among the edges (the proxy processes). A slot is the permission to run one call at a time, and an
+// edge is identified by the ID of its session with the queue. A Pool takes the edges' reports and the current
+// time, and returns the number of slots that each edge may use. It has no side effects and is not replicated:
+// after a change of the queue's leader, the edges report the slots that they hold.
 //
 // An edge uses its slots without asking. A slot moves to another edge only after its holder has reported that
 // it no longer uses it, so the limit holds even if messages are lost or delayed.
@@ -171,6 +173,7 @@ func (p *Pool) fairShares(sessionIDs []uint64, limit uint32, now time.Time) (tar
 		unsatisfied := slices.Clone(byWanted[n:])
 		slices.Sort(unsatisfied)
 		remainder := int(remaining) - int(evenShare)*len(unsatisfied)
+		// first is the position in unsatisfied of the first session that gets a leftover slot.
 		first := 0
 		if evenShare == 0 && remainder > 0 {
 			rotation := now.UnixNano() / int64(RotationInterval)

@@ -30,6 +30,7 @@ const (
 
 // FunctionInfo describes a function that is served by workers.
 type FunctionInfo struct {
+	// Record is the function's replicated entry, with its name, configuration and expiry.
 	Record      *wire.WorkerFunction
 	WorkerCount int // number of connected workers
 }
@@ -78,8 +79,8 @@ func (s *State) DeleteNamesCommand(names map[string]bool) *wire.WorkerCommand {
 	return c
 }
 
-// QuotaOwner returns whose quota a name counts against: the holder of an API key, all external workers
-// together, or a namespace.
+// QuotaOwner returns whose quota a name counts against: the holder of an API key, all other external workers
+// together, or the namespace of an internal worker. "internal" stands for SlimFaas's own namespace.
 func QuotaOwner(record *wire.WorkerFunction) string {
 	switch {
 	case record.GetHolder() != "": // who registered the name: an API key's owner, or "external"

@@ -1,7 +1,8 @@
 // Package worker implements the pluggable state machine (see fsm.Kind) that tracks workers: which workers are
-// registered at which edge, and the functions that they serve. A worker is a process that connects to an edge
-// to receive calls, instead of being started by an orchestrator. A function's record outlives its last
-// worker, so that its stored calls are kept.
+// registered at which edge (proxy process), and the functions that they serve. A worker is a process that
+// connects to an edge to receive calls, instead of being started by an orchestrator. Each worker and each
+// function is stored as one record. A function's record outlives its last worker, so that its stored calls
+// are kept.
 package worker
 
 import (
@@ -46,7 +47,8 @@ type State struct {
 	functions     map[string]*function    // by name
 	functionBytes int                     // total size of the function records
 	hashSum       uint64                  // sum of the hashes of all records
-	journal       journal
+	// journal lists the recently changed functions, so that scalers can fetch only the changes.
+	journal journal
 }
 
 // function is the state of a function that workers serve.
@@ -123,6 +125,7 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 	switch {
 	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasUnfinishedCalls):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name
+	// The fingerprint is equal for workers with the same configuration.
 	case hasWorkers && !bytes.Equal(f.record.GetFingerprint(), requestedFunction.GetFingerprint()):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION) // differs from the other workers
 	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxTotalFunctionBytes:
@@ -155,7 +158,8 @@ func (s *State) unregisterWorker(e *fsm.Entry, id string, retentionMs int64) {
 	f.workerCount--
 	if f.workerCount == 0 {
 		updated := proto.CloneOf(f.record)
-		// Start the retention period, and remember the last worker's maximum message size.
+		// Start the retention period, and remember the last worker's maximum message size. The expiry is at
+		// least 1, because 0 means that the function has workers.
 		updated.UntilUnixMs, updated.MaxMessage = max(1, e.NowUnixMs()+retentionMs), w.GetMaxMessage()
 		s.putFunction(e, updated)
 	}
@@ -270,8 +274,9 @@ func (s *State) IsEmpty() bool { return len(s.functions) == 0 }
 // Worker returns the worker with the given ID, or nil if it is not registered.
 func (s *State) Worker(id string) *wire.Worker { return s.workers[id] }
 
-// List returns the unexpired functions and all workers, in no particular order, for the function table. If
-// the resulting revision equals knownRevision, the lists are omitted.
+// List returns the unexpired functions and all workers, in no particular order, for the function table. The
+// response's revision is a hash that identifies this content. If it equals knownRevision, the lists are
+// omitted.
 func (s *State) List(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
 	response := &wire.WatchWorkersResponse{Revision: s.revision()}
 	var functions []*wire.WorkerFunction

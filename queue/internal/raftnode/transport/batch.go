@@ -21,6 +21,7 @@ const (
 // writes no new ones. Sending 1,000 entries would then take five seconds, during which no call is accepted.
 // The library reads the follower's new position from the request itself, so extending the request is enough.
 func (g *GuardedTransport) extendBatch(req *raft.AppendEntriesRequest) {
+	// r is nil until Raft has started.
 	r := g.raft()
 	if r == nil || len(req.Entries) < MaxAppendEntries {
 		return

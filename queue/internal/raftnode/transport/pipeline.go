@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AppendEntriesPipeline implements raft.Transport.
+// AppendEntriesPipeline implements raft.Transport. It fails if the gate forbids sending to that node, for
+// example because it belongs to another cluster.
 func (g *GuardedTransport) AppendEntriesPipeline(
 	id raft.ServerID, address raft.ServerAddress,
 ) (raft.AppendPipeline, error) {
@@ -65,14 +66,17 @@ func (p *guardedPipeline) AppendEntries(
 	}
 }
 
-// staysIdleUntilNextTick blocks until the Pacer's next tick, and reports whether there is still nothing new
-// to send. Returning to Raft instead would only make it set a timer for the same request. It blocks only if
-// everything is committed, because then nothing but a new entry can change the request.
+// staysIdleUntilNextTick blocks until the next tick of the Pacer, which aligns an idle leader's messages to
+// save CPU wake-ups, and reports whether there is still nothing new to send. Returning to Raft instead would
+// only make it set a timer for the same request. It blocks only if everything is committed, because then
+// nothing but a new entry can change the request.
 func (p *guardedPipeline) staysIdleUntilNextTick(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
 		p.transport.Pacer.delayRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
 }
 
+// followerContact returns what the repeat filter needs to judge whether the follower is healthy. A
+// confirmation is a response in the request's term, which shows that the follower accepts this leader.
 func (p *guardedPipeline) followerContact(term uint64) followerContact {
 	return followerContact{
 		confirmedAt:     p.transport.Confirmations.lastConfirmedAt(string(p.follower), term),

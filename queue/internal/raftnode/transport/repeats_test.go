@@ -17,10 +17,13 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	const shortDelay, recentAck = 75 * time.Millisecond, 100 * time.Millisecond
 	first := message{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 6}
 	for name, tc := range map[string]struct {
-		change                     func(*message)
+		change func(*message)
+		// When the second request is due, this much time has passed since the first one and since the
+		// follower last confirmed the leadership by responding.
 		sinceFirst, sinceConfirmed time.Duration
-		failures                   uint64
-		wantSkip                   bool
+		// failures is the number of heartbeats that failed between the two requests.
+		failures uint64
+		wantSkip bool
 	}{
 		"identical request":      {nil, shortDelay, recentAck, 0, true},
 		"repeat interval over":   {nil, RepeatInterval, recentAck, 0, false},
@@ -88,6 +91,7 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 			t.Helper()
 			inner.sentCount = 0
 			for range times {
+				// Simulate a successful heartbeat, with request and response both in term 2.
 				guarded.Confirmations.Record(responder, time.Now(), 2, 2)
 				<-time.After(100 * time.Millisecond)
 				req := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 7}
@@ -99,6 +103,7 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 				t.Errorf("%s: %d of %d messages are sent, want %d", situation, inner.sentCount, times, wantSent)
 			}
 		}
+		// In 29 s, one request is sent at the start and one after each RepeatInterval (10 s).
 		sendRepeats("healthy follower", 290, "follower", 3)
 		sendRepeats("only another node responds", 5, "other", 5)
 		sendRepeats("the follower responds again", 3, "follower", 0)

@@ -14,6 +14,7 @@ func allocate(path string, size int64) (err error) {
 		return fmt.Errorf("making the file: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+	// The zeros are the default mode and the offset.
 	err = syscall.Fallocate(int(f.Fd()), 0, 0, size)
 	if errors.Is(err, syscall.EOPNOTSUPP) {
 		err = writeZeros(f, size)

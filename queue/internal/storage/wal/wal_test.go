@@ -16,6 +16,7 @@ import (
 
 // memoryNewestStore is an in-memory NewestSegmentStore.
 type memoryNewestStore struct {
+	// first is the index of the first record in the newest segment.
 	first   uint64
 	nextErr error // if set, the next Store fails with it
 }
@@ -70,6 +71,8 @@ func (l *testLog) tryReopen() (err error) {
 	return err
 }
 
+// append adds one record for each element of data, starting at index first. It passes each record as two
+// slices, which Append must concatenate.
 func (l *testLog) append(first uint64, data ...string) {
 	l.t.Helper()
 	var records [][][]byte
@@ -172,6 +175,8 @@ func TestAppendTornAtAnySector(t *testing.T) {
 	}
 }
 
+// testTornAppend runs the cases of TestAppendTornAtAnySector. If reused is set, the segment's file has held
+// an earlier segment, so old records follow the new ones.
 func testTornAppend(t *testing.T, reused bool) {
 	const sector, segmentSize = 512, 256 << 10
 	log := newTestLog(t)
@@ -438,6 +443,7 @@ func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 	if err := log.Append(2, [][][]byte{{[]byte("b")}}); !errors.Is(err, ErrFailed) {
 		t.Errorf("appended after a failure: %v", err)
 	}
+	// Keep reopen from closing the log, whose file is already closed.
 	log.Log = nil
 	log.reopen()
 	log.expectRecords(1, "a")
