@@ -10,8 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// nodeAdapter wraps the Raft node for package rpc. This file has its membership and backup methods.
 var _ rpc.Cluster = nodeAdapter{}
 
+// memberToWire converts a member to its protocol form. RoutesAddress is where the member's NATS server
+// accepts connections from the other nodes.
 func memberToWire(m raftnode.Member) *wire.Member {
 	return &wire.Member{
 		Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, Voter: m.Voter,

@@ -10,8 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// acceptWithDirectGrant submits a call through an edge that offers to make the first attempt itself. reserved
-// and grantResult are nil unless that attempt was granted in the log entry that accepted the call.
+// acceptWithDirectGrant submits a call to the named function through the edge (proxy) with session s, which
+// offers to make the first attempt itself. A grant tells an edge to make an attempt. It normally goes out on
+// the edge's stream, but a direct grant is returned in the response to the submission.
+//
+// reserved, which holds a concurrency slot, and grantResult are nil unless a Grant command was committed in
+// the log entry that accepted the call.
 func (fx *fixture) acceptWithDirectGrant(
 	name string, s *session,
 ) (id raftcmd.ID, reserved *pendingGrant, grantResult *fsm.Result) {
@@ -32,9 +36,11 @@ func (fx *fixture) acceptWithDirectGrant(
 // frees the reserved slot if the Grant command did not succeed.
 func (fx *fixture) completeReservation(reservation *pendingGrant, grantResult *fsm.Result) *wire.Grant {
 	if grantResult == nil || grantResult.Code != fsm.OK {
+		// The call has a sequence number only if its Accept was applied, and must then return to its queue.
 		fx.assigner.rollBackGrant(reservation, reservation.seq != 0)
 		return nil
 	}
+	// IssuedID is the attempt's fencing token.
 	return fx.assigner.issueDirectGrant(reservation.id, grantResult.IssuedID, fx.now)
 }
 
@@ -81,6 +87,8 @@ func (fx *fixture) acceptWithDirectGrantAndFault(name string, s *session, fault 
 func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// The function allows two concurrent attempts, in total and per replica, and has one ready replica. The
+	// edge has capacity for ten.
 	fx.setFunction("f", 2, 2, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
 	id, reservation, grantResult := fx.acceptWithDirectGrant("f", edge)
@@ -88,6 +96,7 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 		t.Fatal("no slot was reserved")
 	}
 	g := fx.completeReservation(reservation, grantResult)
+	// The fencing token is the grant's log index. The fixture's functions allow three attempts.
 	if g.GetFence() != fx.lastLogIndex || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 ||
 		g.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", g)
@@ -101,6 +110,7 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 	if s := fx.getCall(id); s.State != fsm.Succeeded {
 		t.Errorf("%v", s.State)
 	}
+	// An edge's load is the number of its pending grants and undecided attempts.
 	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || q.dueCalls.Len() != 0 || edge.load != 0 ||
 		len(fx.assigner.pendingGrants) != 0 {
 		t.Errorf("left: %d slots, %d due, load %d, %d pending",
@@ -244,6 +254,8 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	fx.setFunction("f", 2, 2, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
 	id := fx.acceptCall("f") // first submitted without a reservation, then again with one
+	// reserveSlot refuses while any call is waiting for a grant, so hide the queued call from it for a
+	// moment.
 	fx.assigner.runnableQueues = nil
 	fx.assigner.queues["f"].isRunnable = false
 	fx.assigner.queues["f"].dueCalls.Pop()

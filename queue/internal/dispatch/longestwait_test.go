@@ -11,7 +11,9 @@ import (
 func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// The function has concurrency limits of 10 but no replica, so its calls stay queued.
 	fx.setFunction("asleep", 10, 10)
+	// longestWaits returns, by function name, the longest time for which a queued call has been due.
 	checkWaits := func(scenario string, want map[string]time.Duration) {
 		t.Helper()
 		if got := fx.assigner.longestWaits(fx.machine, fx.now); !maps.Equal(got, want) {
@@ -35,6 +37,7 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	fx.commit(raftcmd.Expire{ID: delayed})
 	checkWaits("the call is a dead letter", map[string]time.Duration{})
 	fx.advanceClock(time.Hour)
+	// Redrive returns a dead letter (a call that failed permanently) to its queue.
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "asleep", ID: delayed}})
 	fx.advanceClock(time.Second)
 	checkWaits("redriven a second ago", map[string]time.Duration{"asleep": time.Second})

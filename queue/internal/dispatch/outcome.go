@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// defaultAttemptTimeout applies when the function's timeout is unset, or unknown because it has left the
-	// table.
+	// defaultAttemptTimeout applies when the function's timeout is unset, or unknown because the function has
+	// been removed from the function table.
 	defaultAttemptTimeout = 120 * time.Second
-	// timeoutGrace is how long after the timeout the leader ends an attempt itself. The edge should have done
-	// so by then.
+	// timeoutGrace is how long after the timeout the Raft leader ends an attempt itself. The edge (the proxy
+	// that sends the request to the function) should have done so by then.
 	timeoutGrace = 5 * time.Second
 
 	// A function's Retry-After is clamped to this range.
@@ -25,7 +25,8 @@ const (
 
 	statusAccepted    = 202
 	statusNotModified = 304
-	// A callback reports only success or failure, which are treated as responses with these statuses.
+	// A function that responds with 202 can report its result later, in a callback. A callback reports only
+	// success or failure, which are treated as responses with these statuses.
 	statusCallbackOK    = 200
 	statusCallbackError = 500
 )
@@ -67,7 +68,7 @@ type retryPolicy struct {
 	maxAttempts    uint32                  // as recorded when the attempt started; used only if spec is nil
 	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
 	retainResponse bool                    // the caller asked for the response to be retained
-	busyDuration   time.Duration           // how long the function has been giving busy responses to this call
+	busyDuration   time.Duration           // how long this call has had busy responses, such as 429 or 503
 }
 
 // decideOutcome turns the result of an attempt into a Finish command. The caller fills in the call's ID and
@@ -95,6 +96,8 @@ func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Fin
 func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcmd.Finish {
 	config, status := p.asyncConfig(), int(result.status)
 	switch {
+	// HttpStatusSuccess lists extra statuses that count as success. It does not apply to the stand-in status
+	// of a callback.
 	case slices.Contains(config.HttpStatusSuccess, status) && !result.fromCallback:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case p.isBusyResponse(result):
@@ -108,7 +111,8 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:
-		// Older edges send no reason, so fall back to a generic one.
+		// Older edges send no reason, so fall back to a generic one. It names the configuration section to
+		// change (DefaultAsync), and no redirect target. OutcomeDead makes the call a dead letter.
 		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:
@@ -127,6 +131,7 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 			return p.retryOrFail(nowMs, result.status,
 				fmt.Sprintf("status %d, for more than %s", result.status, maxBusyDuration))
 		}
+		// backoffAfter returns the time waited so far, within the bounds. The ID and time seed the jitter.
 		delay = addJitter(backoffAfter(p.busyDuration, minCallBackoff, maxCallBackoff), p.callID, nowMs)
 		if p.expiresAtMs != 0 { // shorten the delay, so that attempts continue until the call expires
 			remaining := time.Duration(p.expiresAtMs-nowMs) * time.Millisecond

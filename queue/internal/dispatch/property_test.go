@@ -17,6 +17,8 @@ import (
 // that is being proposed, every call that is not running is in its function's queue, and all calls eventually
 // finish.
 func TestRandomEventsPreserveInvariants(t *testing.T) {
+	// Sequential only skips this CPU-heavy, single-goroutine test under the race detector. It is unrelated to
+	// t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(60) {
@@ -24,13 +26,16 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 		fx := newFixture(t)
 		names := []string{"a", "b", "c"}
 		for _, n := range names {
+			// The arguments are the concurrency limits, in total and per replica, and the ready replicas.
 			fx.setFunction(n, 1+random.IntN(4), 1+random.IntN(2), n+"-0", n+"-1")
 		}
+		// An edge is a proxy that makes the attempts granted to it; these two can make 3 and 5 at a time.
 		edges := []*session{fx.connectEdge("edge-0", 3), fx.connectEdge("edge-1", 5)}
 		var sentAttempts []*attempt
 		var uncommittedBatches []batch
 		for range 400 {
 			edge := edges[random.IntN(len(edges))]
+			// Reconnect an edge whose session has ended.
 			if fx.assigner.sessions[edge.ID] != edge {
 				i := slices.Index(edges, edge)
 				edges[i] = fx.connectEdge(edge.Name, uint32(1+random.IntN(5)))
@@ -54,6 +59,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				}
 				fx.acceptCallWithOptions(names[random.IntN(3)], options)
 			case 14:
+				// Requeue dead letters. Calls are numbered as they finish, and MaxFinishOrder is an upper
+				// bound on that number; this one excludes none.
 				fx.commit(raftcmd.Redrive{
 					DeadLetterSelector: raftcmd.DeadLetterSelector{
 						Function: names[random.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(random.IntN(4)),
@@ -67,10 +74,10 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				sentAttempts = append(sentAttempts, fx.sendGrants(edge)...)
 			case 5, 6:
 				if len(sentAttempts) > 0 {
-					grant := sentAttempts[random.IntN(len(sentAttempts))]
-					if grant.session != nil {
-						fx.assigner.handleResult(grant.session, &wire.TryResult{
-							Id: grant.ID[:], Fence: grant.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
+					sentAttempt := sentAttempts[random.IntN(len(sentAttempts))]
+					if sentAttempt.session != nil {
+						fx.assigner.handleResult(sentAttempt.session, &wire.TryResult{
+							Id: sentAttempt.ID[:], Fence: sentAttempt.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
 							Status: []uint32{200, 202, 500, 404, 429}[random.IntN(5)], RetryAfterMs: uint64(random.IntN(3000)),
 							Answer: []byte("answer"),
 						}, fx.now)
@@ -80,8 +87,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + random.IntN(int(fx.lastCallID)+1))}})
 			case 8:
 				if len(sentAttempts) > 0 {
-					grant := sentAttempts[random.IntN(len(sentAttempts))]
-					if f, ok := fx.assigner.finishForCallback(grant.ID, grant.Function, random.IntN(2) == 0, fx.now); ok {
+					sentAttempt := sentAttempts[random.IntN(len(sentAttempts))]
+					if f, ok := fx.assigner.finishForCallback(sentAttempt.ID, sentAttempt.Function, random.IntN(2) == 0, fx.now); ok {
 						fx.commit(f)
 					}
 				}
@@ -91,6 +98,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				case 0:
 					fx.assigner.onBatchFailed(b)
 				case 1:
+					// The batch is committed, but its proposer sees a failure.
 					fx.commit(b.commands...)
 					fx.assigner.onBatchFailed(b)
 				default:
@@ -99,6 +107,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			case 10:
 				fx.advanceClock(time.Duration(random.IntN(3000))*time.Millisecond, edges[random.IntN(2)])
 			case 11:
+				// The edge reports the complete list (Listed) of the grants that it holds, and the list is
+				// empty.
 				fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Listed: true}, fx.now)
 			case 12:
 				fx.setFunction(names[random.IntN(3)], 1+random.IntN(4), 1+random.IntN(2), "x-0", "x-1")
@@ -112,6 +122,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			}
 			fx.checkInvariants(seed)
 		}
+		// Now let every remaining call succeed.
 		for _, b := range uncommittedBatches {
 			fx.assigner.onBatchFailed(b)
 		}
@@ -121,8 +132,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 		lastEdge := fx.connectEdge("edge-9", 100)
 		for range 300 {
 			fx.advanceClock(time.Second, lastEdge)
-			for _, grant := range fx.sendGrants(lastEdge) {
-				fx.respond(lastEdge, grant, 200)
+			for _, sentAttempt := range fx.sendGrants(lastEdge) {
+				fx.respond(lastEdge, sentAttempt, 200)
 			}
 		}
 		fx.proposeUntilIdle()
@@ -144,6 +155,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 func (fx *fixture) checkInvariants(seed uint64) {
 	fx.t.Helper()
 	slots := map[*functionQueue]int{}
+	// A session's load is the number of its edge's pending grants and undecided attempts.
 	load := map[*session]int{}
 	for _, att := range fx.assigner.attempts {
 		if att.holdsSlot {
@@ -170,6 +182,7 @@ func (fx *fixture) checkInvariants(seed uint64) {
 		if slotsOnReplicas != q.usedSlots {
 			fx.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, slotsOnReplicas)
 		}
+		// Finished calls leave the queue lazily. cancelledSeqs has the sequence numbers of those still in it.
 		cancelled := maps.Clone(q.cancelledSeqs)
 		countEntry := func(p queuedCall) {
 			if _, ok := cancelled[p.seq]; ok {

@@ -8,7 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// putPart commits one part of the upload with this ID, which belongs to the edge session owner.
+// putPart commits one part of the upload with this ID. An upload is a large request body that an edge (proxy)
+// stores in parts before it becomes a call. owner is that edge's session.
 func (fx *fixture) putPart(id byte, owner *session, partNumber uint32) {
 	fx.t.Helper()
 	if r := fx.commit(raftcmd.PutPart{
@@ -38,6 +39,7 @@ func (fx *fixture) wantUploads(want int) {
 	}
 }
 
+// An upload is dropped after a minute without a new part (the default UploadIdleTimeout).
 func TestIdleUploadIsDropped(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -64,6 +66,7 @@ func TestNewLeaderRestartsUploadTimeouts(t *testing.T) {
 	fx.putPart(1, edge, 0)
 	fx.advanceInSteps(50*time.Second, edge)
 	fx.changeLeader()
+	// The new leader has its own object for the only session.
 	for _, s := range fx.assigner.sessions {
 		edge = s
 	}
@@ -111,7 +114,7 @@ func TestUploadsAreDroppedWithTheirSession(t *testing.T) {
 	fx := newFixture(t)
 	edge := fx.connectEdge("edge-0", 1)
 	fx.putPart(1, edge, 0)
-	fx.advanceInSteps(5 * time.Second) // no heartbeat
+	fx.advanceInSteps(5 * time.Second) // without heartbeats, the session expires
 	fx.wantUploads(0)
 	if len(fx.assigner.uploads.byID) != 0 {
 		t.Error("the upload is still tracked")

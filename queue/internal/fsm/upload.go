@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// upload is a large request body that an edge is storing in parts, before it proposes the Accept command that
-// turns the body into a call. Until then it appears in no call counter.
+// upload is a large request body that an edge (proxy) is storing in parts, before it proposes the Accept
+// command that turns the body into a call. Until then it appears in no call counter. It belongs to the edge's
+// session, the registration that the edge keeps alive with heartbeats.
 type upload struct {
 	id               raftcmd.ID
 	seq              uint64 // the sequence number under which the parts are stored
@@ -30,7 +31,7 @@ type Upload struct {
 	Ended         bool   // set only in a Change: the upload was accepted or dropped
 }
 
-// Body describes a call's body that is stored in parts, separately from the payload.
+// Body describes a call's body that is stored in parts, separately from the payload (the encoded request).
 type Body struct {
 	Seq      uint64 // sequence number under which the parts are stored
 	Parts    uint32
@@ -39,7 +40,8 @@ type Body struct {
 	Checksum uint32 // CRC-32C of all parts, computed by the edge
 }
 
-// PartKey returns the key of a part in BucketPayload.
+// PartKey returns the key of a part in the store's bucket BucketPayload. seq is the sequence number of its
+// upload.
 func PartKey(seq uint64, partNumber uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), seq), partNumber)
 }
@@ -151,7 +153,8 @@ func (a *applier) emitUploadChange(u *upload, ended bool) {
 	a.changes = append(a.changes, Change{Topic: TopicUpload, Upload: &snapshot})
 }
 
-// removePayload removes a call's payload and any separate body.
+// removePayload removes a call's payload and any separate body, and stops counting their size as used.
+// c.extras holds the fields that few calls need.
 func (a *applier) removePayload(c *call) {
 	a.Machine.subtractRequestUsage(c)
 	a.deleteRecord(BucketPayload, numberKey(c.seq))

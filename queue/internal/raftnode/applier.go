@@ -68,6 +68,7 @@ func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*appli
 
 // loadMachine builds a state machine from the store's file.
 func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
+	// kinds lists the pluggable state machines, such as jobs and key-value data.
 	machine, err := fsm.Load(s.DurableIndex(), s.ForEachRecord, kinds...)
 	if err != nil {
 		return nil, err
@@ -136,6 +137,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 // those of kinds (pluggable state machines).
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
+	// The first byte of an entry is its encoding version.
 	if err == nil && entry[0] >= raftcmd.VersionWithKinds {
 		a.readMachine(func(m *fsm.Machine) { err = m.CheckKinds(b) })
 	}
@@ -179,6 +181,7 @@ func (a *applier) applyAndStore(
 			}
 			entryResults, entryChanges, ops := a.machine.Apply(l.Index, batches[i])
 			results[i], changes[i] = entryResults, entryChanges
+			// Listeners take nil to mean that the whole state was replaced.
 			if changes[i] == nil {
 				changes[i] = []fsm.Change{}
 			}
@@ -263,6 +266,7 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if s.a.failed.Load() {
 		return errors.Join(errNodeFailed, sink.Cancel())
 	}
+	// Closing a sink to which nothing was written flushes the store.
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("finishing the snapshot: %w", err)
 	}
@@ -272,9 +276,9 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot. It does nothing.
 func (fsmSnapshot) Release() {}
 
-// Restore replaces the store and the machine with the snapshot that the sink has already received; it does
-// not read r. If no snapshot was received, the caller is raft.RecoverCluster restoring the node's own
-// snapshot, which the state already contains.
+// Restore replaces the store and the machine with the leader's snapshot, which the snapshot sink has already
+// written to the store's incoming file; it does not read r. If no snapshot was received, the caller is
+// raft.RecoverCluster restoring the node's own snapshot, which the state already contains.
 func (a *applier) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }()
 	a.commitMu.Lock()

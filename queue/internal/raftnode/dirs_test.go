@@ -11,7 +11,7 @@ import (
 	"testing/fstest"
 )
 
-// copyDir copies a directory that no node has open.
+// copyDir copies a data directory that no node has open, and returns the path of the temporary copy.
 func copyDir(t *testing.T, srcDir string) string {
 	t.Helper()
 	return copyFiles(t, os.DirFS(srcDir))
@@ -63,8 +63,8 @@ func copyFiles(t *testing.T, files fs.FS) string {
 	return dstDir
 }
 
-// replaceDir replaces dir with a copy of source, which no node may have open. If source is empty, it only
-// removes dir.
+// replaceDir replaces dir with a copy of the directory source, which no node may have open. If source is "",
+// it only removes dir.
 func replaceDir(t *testing.T, dir, source string) {
 	t.Helper()
 	if err := os.RemoveAll(dir); err != nil {

@@ -71,13 +71,17 @@ func (c *cluster) startExpectingRejectedDir(i int) error {
 	}
 }
 
+// A node refuses a data directory that is damaged, outdated or not its own. PrepareRejoin, the operator's
+// remedy, discards the directory so that the leader refills it.
 func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	t.Parallel()
+	// Small limits make the nodes take snapshots and compact their logs early.
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 50, 4<<10, 4<<10
 	})
 	c.waitForLeader()
 	c.waitForAdmission()
+	// The installation ID is also the cluster ID that PrepareRejoin needs.
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(30) {
 		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
@@ -105,6 +109,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		}
 		return true
 	})
+	// The file raft.db holds the node's term and vote, and the file "member" its identity.
 	for _, damage := range []struct {
 		name    string
 		prepare func()
@@ -240,12 +245,14 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// This is the format that startAndReadHash returns: the payloads' checksum, then the state's hash.
 	want := strconv.FormatUint(sum, 10) + "-" + strconv.FormatUint(c.waitForEqualStates(), 10)
 	c.kill(0)
 	intactDir := copyDir(t, c.configs[0].Dir)
 	const seed = 7
 	random := rand.New(rand.NewPCG(seed, seed))
 	cases := 8
+	// SLIMFAAS_FULL selects the long version of the test.
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		cases = 200
 	}
@@ -383,6 +390,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Logf("another leads after %v", time.Since(startedAt).Round(time.Millisecond))
 	proposer.Wait()
 	resume()
+	// gate.isolated is set while a stalled write keeps the node from exchanging Raft messages.
 	eventually(t, "the old one follows", func() bool { return !n.gate.isolated.Load() && n.WriteStallDuration() == 0 })
 	c.mustPropose(acceptCallCommands(2, nil))
 	c.waitForEqualStates()
@@ -400,8 +408,8 @@ func (h stallingFile) StoreLogs(logs []*raft.Log) error {
 	return h.File.StoreLogs(logs)
 }
 
-// As a disk fills up, the node first rejects calls, then transfers its leadership, and finally stops
-// appending to its log.
+// As a disk fills up, the node first rejects calls (by default at 85 %), then transfers its leadership (90
+// %), and finally stops appending to its log (95 %).
 func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	t.Parallel()
 	var logs logBuffer

@@ -20,6 +20,8 @@ func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 		log.Warn("heartbeat timeout reached, starting election")
 		time.Sleep(1100 * time.Millisecond)
 		synctest.Wait()
+		// Expect the first error, the warning, and a second later the error again, with the number of copies
+		// that were suppressed.
 		if lines := strings.Count(out.String(), "\n"); lines != 3 || !strings.Contains(out.String(), "repeated=39998") ||
 			!strings.Contains(out.String(), "starting election") {
 			t.Errorf("%d lines:\n%.2000s", lines, out.String())

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// Before a read, ReadBarrier waits for a majority of voters to confirm that this node still leads.
+// awaitConfirmation counts only responses to requests sent after the given time, so a time in the future is
+// never confirmed.
 func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -26,8 +29,8 @@ func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 	}
 }
 
-// VerifyLeader succeeds here, as it does for a paused leader with stale responses in its sockets. The read
-// must still wait for confirmations of the current term.
+// The Raft library's VerifyLeader succeeds here, as it does for a paused leader with stale responses in its
+// sockets. The read must still wait for confirmations of the current term.
 func TestVerifyLeaderAloneAllowsNoRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -35,6 +38,8 @@ func TestVerifyLeaderAloneAllowsNoRead(t *testing.T) {
 	const futureTerm = math.MaxUint64 // once a response in this term is recorded, those in real terms are ignored as older
 	for _, n := range c.nodes {
 		for _, config := range c.configs {
+			// The arguments are the responding node, the send time, and the terms of the request and the
+			// response.
 			n.transport.Confirmations.Record(config.Name, time.Now(), futureTerm, futureTerm)
 		}
 	}

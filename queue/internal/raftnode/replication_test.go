@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 )
 
-// A heartbeat that would depose a leader or change a follower's term must go through Raft's main loop.
+// A heartbeat that would depose a leader or change a follower's term must go through Raft's main loop. All
+// other heartbeats are called routine.
 func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -67,6 +68,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 		return delayed
 	}
 	for i := range uint64(3) {
+		// VerifyLeader is called only to make Raft send heartbeats now.
 		leader.raft.VerifyLeader()
 		eventually(t, "held heartbeat", isHeartbeatDelayed)
 		if err := leader.ReadBarrier(t.Context()); err != nil { // ReadBarrier times out after 2 s, well before the next tick
@@ -76,6 +78,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 		startedAt := time.Now()
 		c.mustPropose(acceptCallCommands(i+1, []byte("x")))
 		c.waitForEqualStates()
+		// The limit is half a tick.
 		if took := time.Since(startedAt); took > timeout/transport.TicksPerTimeout/2 {
 			t.Errorf("the followers have applied a write after %v", took)
 		}
@@ -98,8 +101,8 @@ func TestRestartedFollowerInIdleClusterAppliesItsLog(t *testing.T) {
 	c.waitForEqualStates()
 }
 
-// The library's retry backoff doubles up to 10 s. The transport redials by itself instead, so that entries
-// are sent as soon as the follower is back.
+// The Raft library's retry backoff starts at 10 ms and doubles up to 10 s. The transport redials by itself
+// instead, so that entries are sent as soon as the follower is back.
 func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 	t.Parallel()
 	log := &logBuffer{}
@@ -116,8 +119,8 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 	c.waitForEqualStates()
 }
 
-// Requests to a lagging follower stay within the size limit for large entries, and are extended for small
-// ones.
+// The Raft library puts at most MaxAppendEntries entries into a request, which bounds its size when entries
+// are large. When they are small, the transport adds more, up to MaxExtendedEntries.
 func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	var maxAppendBytes, maxAppendEntries atomic.Int64
 	c := newCluster(t, 3, func(config *Config) {

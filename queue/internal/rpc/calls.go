@@ -20,7 +20,7 @@ import (
 // long.
 const cancelBatchSize = 5000
 
-// ListUnfinished lists unfinished calls, oldest first.
+// ListUnfinished lists unfinished async calls, oldest first, starting after the call with the ID page.After.
 func (l leaderAPI) ListUnfinished(
 	ctx context.Context, selection fsm.Selection, page httpapi.Page,
 ) ([]*wire.Call, error) {
@@ -29,13 +29,15 @@ func (l leaderAPI) ListUnfinished(
 		if !found && page.After != (raftcmd.ID{}) {
 			return nil, false
 		}
+		// StoredNameFromPublic converts the function name that clients use to the one under which calls are
+		// stored; they can differ by a namespace. Seq numbers calls in the order of their acceptance.
 		selection.Function, selection.AfterSeq = l.config.Names.StoredNameFromPublic(m, selection.Function), cursorCall.Seq
 		return m.Select(selection, pageSize(page.Limit)), true
 	})
 }
 
-// listPage returns the calls that selectCalls picks, converted for a list response. selectCalls reports found
-// as false if the page's cursor is unknown.
+// listPage returns the calls that selectCalls picks, converted for a list response, each with the first bytes
+// of its request as a preview. selectCalls reports found as false if the page's cursor is unknown.
 func (l leaderAPI) listPage(
 	ctx context.Context, selectCalls func(*fsm.Machine) (_ []fsm.Call, found bool),
 ) ([]*wire.Call, error) {

@@ -7,8 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// principal is the caller of a request about jobs, as identified by the edge that received it. The kind
-// CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY one with an API key.
+// principal is the caller of a request about jobs, as identified by the edge (proxy) that received it. The
+// kind CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY one with an API key. All
+// other kinds count as internal.
 type principal struct {
 	kind           wire.CallerKind
 	namespaceScope *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
@@ -24,7 +25,8 @@ func principalOf(request interface {
 }
 
 // classifyForJob returns how the caller is classified for one job, which can depend on the job's namespace.
-// jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
+// catalog holds the configurations of all jobs, and jobConfig that of this job, or nil if the job no longer
+// exists. If visible is false, the job must be hidden from the caller.
 func (p principal) classifyForJob(
 	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
 ) (kind wire.CallerKind, visible bool) {
@@ -80,6 +82,7 @@ func (p principal) canSeeSchedule(
 	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
 		return false
 	}
+	// findJobConfig falls back to the default configuration, which has another name.
 	jobConfig := findJobConfig(catalog, schedule.GetJob())
 	if jobConfig.GetName() != schedule.GetJob() {
 		jobConfig = nil // the job is gone, so its namespace is unknown

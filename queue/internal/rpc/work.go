@@ -15,9 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Work is a read-only query. It returns the schedules and the runs (executions of jobs) that the leading
-// scaler must act on: the runs that it requests by ID, active runs that it does not know, and the next queued
-// runs.
+// Work is a read-only query from the leading scaler, the component that starts jobs. It returns the schedules
+// and the runs (executions of jobs) that the scaler must act on: the runs that it requests by ID, active runs
+// that it does not know, and the next queued runs.
 func (s *Server) Work(
 	ctx context.Context, r *connect.Request[wire.JobWorkRequest],
 ) (*connect.Response[wire.JobWorkResponse], error) {
@@ -49,6 +49,7 @@ func (s *Server) Work(
 				}
 			}
 		}
+		// Schedules are fetched in pages, by position. The request's SchedulesAfter is the cursor.
 		resp.Schedules = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter()))
 		resp.ScheduleCount = uint64(len(state.Schedules()))
 	})
@@ -72,6 +73,7 @@ func (s *Server) Work(
 			return nil, s.toRPCError(err)
 		}
 	}
+	// loadRunPayloads has cleared the RequestSeq of each run whose payload it loaded.
 	queued = slices.DeleteFunc(queued, func(run *wire.JobRun) bool {
 		return run.GetRequestSeq() > 0 && !isCachedByScaler[string(run.GetId())]
 	})
@@ -84,8 +86,8 @@ func (s *Server) Work(
 // scaler calls after every change.
 const maxRunPayloadBytesPerResponse = 2 << 20
 
-// runForScaler returns a copy of run for Work. If its payload is stored separately, under the sequence number
-// RequestSeq, loadRunPayloads loads it.
+// runForScaler returns a copy of run for Work, without the reference to its stored output (OutputSeq). If its
+// payload is stored separately, under the sequence number RequestSeq, loadRunPayloads loads it.
 func runForScaler(run *wire.JobRun) *wire.JobRun {
 	summary := runSummary(run)
 	summary.Request, summary.RequestSeq, summary.OutputSeq = run.GetRequest(), run.GetRequestSeq(), 0

@@ -19,12 +19,15 @@ import (
 // updates that keep the existing expiry time (KeepEnd), and the content encoding of files.
 const Version2 = 2
 
-// Kind registers the data state machine. Its commands are wire.DataCommand messages.
+// Kind registers the data state machine. Its commands are wire.DataCommand messages. SuppliesRemovedValues
+// declares that it passes a record's old value when deleting it (DeleteWithValue), so that package fsm can
+// update the state hash without remembering a hash for each record.
 var Kind = fsm.Kind{
 	Number: 3, Name: "data", Version: Version2, SuppliesRemovedValues: true, New: func() fsm.KindState { return &State{} },
 }
 
-// State is the in-memory index of all stored data.
+// State is the in-memory index of all stored data. Items are grouped into tables: one for each type of data,
+// and internal ones for uploads, deleted files and idempotency keys.
 type State struct {
 	indexes   [numTables]index
 	totals    [numTables]struct{ count, bytes uint64 }
@@ -56,6 +59,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if err := proto.Unmarshal(body, &command); err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
+	// Sequence numbers serve as ETags and as the keys of content in the store. A command may consist of
+	// nothing but a new minimum for them.
 	e.RaiseSequence(command.GetSequenceFloor())
 	a := applier{State: s, entry: e, nowMs: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
 	switch op := command.GetCommand().(type) {
@@ -105,6 +110,7 @@ func (s *State) addToIndex(t table, item *Item, r record) {
 	s.totals[t].count++
 	s.totals[t].bytes += item.Size
 	if t != tableIdempotencyKeys {
+		// ChargedBytes rounds the size of a small item up to a minimum.
 		s.usedBytes += ChargedBytes(item.Size)
 	}
 }
@@ -113,6 +119,7 @@ func (s *State) addToIndex(t table, item *Item, r record) {
 func (a applier) addItem(t table, item *Item) {
 	r := item.encodeRecord()
 	a.addToIndex(t, item, r)
+	// An item's ETag is unique, and is also the key of its record in the store.
 	a.entry.PutNew(storeKeyValue(t, item.ETag, r))
 	if item.ExpiresAtMs != 0 || t == tableDeletedFiles {
 		a.entry.Notify(ExpiryScheduled(item.ExpiresAtMs))
@@ -130,8 +137,9 @@ func (a applier) removeItemRecord(t table, item *Item) {
 	a.entry.DeleteWithValue(storeKeyValue(t, item.ETag, item.encodeRecord()))
 }
 
-// dropItem removes an item and its content. The parts of a file are moved to tableDeletedFiles instead, and
-// stay there until the leader frees them, because a download may still be in progress.
+// dropItem removes an item and its content, which is stored under the sequence number item.Seq, either whole
+// (a payload) or in parts. The parts of a file are moved to tableDeletedFiles instead, and stay there until
+// the leader frees them, because a download may still be in progress.
 func (a applier) dropItem(t table, item *Item) {
 	a.removeItemRecord(t, item)
 	switch {
@@ -185,6 +193,7 @@ func (a applier) putPart(part *wire.DataPart) fsm.Result {
 		return fsm.Result{IsDuplicate: true}
 	case part.GetNumber() > upload.Parts || upload.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
+	// usedBytes already includes the earlier parts, so their size is added to the quota too.
 	case a.usedBytes+ChargedBytes(upload.Size+size) > a.maxBytes+upload.Size:
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}

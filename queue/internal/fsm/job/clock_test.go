@@ -7,6 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
+// RewindClock sets the state machine's clock back after it ran ahead. A schedule next fires after its last
+// due time (LastUnixMs), so a last due time that came from the fast clock is reset to the correct time. It is
+// kept if the caller chose it, or if the schedule has fired and is only slightly ahead.
 func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 	const hour, day = 3_600_000, 24 * 3_600_000
 	for name, c := range map[string]struct {
@@ -23,6 +26,8 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 	} {
 		fx := newFixture(t)
 		correctTime := fx.nowMs
+		// putChange(n) adds schedule n. Schedule 2 is created at the correct time, and schedule 1 is under
+		// test.
 		fx.apply(putChange(2))
 		fx.nowMs += c.clockAheadMs
 		change := putChange(1)
@@ -31,6 +36,8 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 		}
 		fx.apply(change)
 		if c.hasFired {
+			// The arguments are the schedule, the run, the scaler's leadership term, the due time and the
+			// concurrency policy.
 			fx.apply(fireChange(1, 1, 1, fx.nowMs+1, 0))
 		}
 		fx.nowMs = correctTime
@@ -42,6 +49,8 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 		if got := fx.state().Schedule(testID(1)).GetLastUnixMs() - correctTime; got != c.wantLastDueMs {
 			t.Errorf("%s: the schedule resumes after %d ms, want %d", name, got, c.wantLastDueMs)
 		}
+		// The scaler fetches schedules by position. The two have positions 1 and 2, and a reset moves a
+		// schedule to a new, higher one.
 		if isResent, want := len(fx.state().SchedulesAfter(2)) == 1, c.wantLastDueMs == 0; isResent != want {
 			t.Errorf("%s: sent to the scaler again: %t, want %t", name, isResent, want)
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Sums are the totals of a period.
+// Sums are the totals of a period. A wake is the start of a function that was scaled to zero.
 type Sums struct {
 	Calls, Errors, Wakes     uint64
 	ReplicaMs                int64   // running time, summed over all replicas
@@ -31,8 +31,9 @@ func (s *State) HasFunction(name string) bool { return s.functions[name] != nil 
 // SystemResourceUsage returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
 func (s *State) SystemResourceUsage() *wire.StatsUse { return s.meta.GetOwn() }
 
-// Steps returns a function's totals for each step (time bucket) of range r, which ends at now, in Unix
-// milliseconds. An empty name sums all functions. availableSinceMs is the time from which data is available.
+// Steps returns a function's totals for each step (time bucket) of range r, the hour or week that ends at
+// now, in Unix milliseconds. An empty name sums all functions. availableSinceMs is the time from which data
+// is available.
 func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
 	steps, availableSinceMs = make([]Sums, r.stepCount()), now
 	firstStepMs := r.StartMs(now)
@@ -96,6 +97,7 @@ func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []Sle
 				summary.ObservedIntervals = append(summary.ObservedIntervals, [2]int64{startMs, endMs})
 			}
 		}
+		// A nil Level means that the function was deleted.
 		if f.Level == nil || len(summary.ObservedIntervals) == 0 {
 			continue
 		}
@@ -114,7 +116,8 @@ func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []Sle
 }
 
 // observedWindow returns the part of a range for which replica counts are known: from the retention cutoff
-// (KeptFrom) until now, or until the reporting scaler's term as leader ended.
+// (KeptFrom) until now. The leading scaler reports the counts, so if its term as leader has ended, the window
+// ends there.
 func (s *State) observedWindow(r Range, now int64) (startMs, endMs int64) {
 	return max(r.StartMs(now), s.meta.KeptFrom[r]), min(now, cmp.Or(s.meta.GetTerm().GetTo(), now))
 }
@@ -134,6 +137,7 @@ func (s *State) selectFunctions(name string) iter.Seq[*function] {
 // stepsBetween yields the non-empty steps between two times, each with its start time.
 func (f *function) stepsBetween(r Range, from, to int64) iter.Seq2[int64, *step] {
 	return func(yield func(int64, *step) bool) {
+		// A page is a group of consecutive steps. Pages are numbered from the Unix epoch.
 		for _, p := range f.pages[r] {
 			for i := range p.steps {
 				stepStartMs := p.number*r.pageDurationMs() + int64(i)*r.StepMs()

@@ -14,8 +14,9 @@ func (s *State) MemoryBytes() int64 {
 	return int64(s.pageCount*pageBytes + len(s.functions)*functionOverheadBytes)
 }
 
-// dropExpiredPages drops the pages that have fallen out of their Range (the last hour or week).
-// s.meta.KeptFrom holds the time before which each range's pages have already been dropped.
+// dropExpiredPages drops the pages that have fallen out of their Range (the last hour or week) at now, in
+// Unix milliseconds. Pages are numbered from the Unix epoch. s.meta.KeptFrom holds the time before which each
+// range's pages have already been dropped.
 func (s *State) dropExpiredPages(now int64) {
 	for r := range numRanges {
 		if firstKeptPage := r.StartMs(now) / r.pageDurationMs(); firstKeptPage*r.pageDurationMs() > s.meta.KeptFrom[r] {
@@ -44,9 +45,11 @@ func (s *State) shrinkToFit(maxBytes, now int64) {
 func (s *State) dropPagesBefore(r Range, firstKeptPage, now int64) {
 	s.meta.KeptFrom[r] = max(s.meta.KeptFrom[r], min(firstKeptPage*r.pageDurationMs(), now))
 	for _, f := range s.functions {
+		// The position of firstKeptPage, whether or not it exists, is the number of older pages.
 		n, _ := f.findPage(r, firstKeptPage)
 		s.dropPages(f, r, n)
-		// A nil Level means that the function was deleted, and LevelSince is then the time of its deletion.
+		// Level holds the function's replica count, and LevelSince the time of its last change. A nil Level
+		// means that the function was deleted at that time.
 		if f.Level == nil && f.GetLevelSince() <= s.meta.KeptFrom[Week] && len(f.pages[Hour])+len(f.pages[Week]) == 0 {
 			s.dropFunction(f)
 		}
@@ -60,6 +63,8 @@ func (s *State) dropAll() {
 	s.meta = newMeta()
 }
 
+// dropFunction removes a function and its pages from memory. It marks their keys as dirty (changed by the
+// current command), so that their stored records are deleted too.
 func (s *State) dropFunction(f *function) {
 	for r := range numRanges {
 		s.dropPages(f, r, len(f.pages[r]))

@@ -16,13 +16,20 @@ const minRefillDuration = 2 * time.Second
 
 // Node holds all inputs to one node's admission decisions: whether it may accept log entries, may vote, or
 // must stop. It reads no clock and does no I/O. It is not safe for concurrent use.
+//
+// A node that starts with a log is Unconfirmed until a majority of voters has confirmed that the log was not
+// rolled back, and is then Admitted. A node without data starts as Empty (to form a new cluster), as
+// AwaitingAdd and then NewlyAdded (to join one), or as Refilling (to replace its lost data).
 type Node struct {
 	Name  string
 	Dir   string // data directory, used in error messages
 	State State
-	// ProgressAtStart is the end of the log at the time the node started.
+	// ProgressAtStart is the node's term and, in CommitIndex, the index of its last log entry, committed or
+	// not, at the time it started. If a peer remembers more, the directory was rolled back. SetState may
+	// replace the value to disable that check.
 	ProgressAtStart Progress
-	// Members is the latest membership in the log, including this node. The caller keeps it up to date.
+	// Members is the latest membership in the log, including this node. SetMembers updates it together with
+	// Peers; assigning it directly leaves Peers unchanged.
 	Members []Server
 	// Peers are the other members, by name.
 	Peers map[string]*Peer
@@ -125,7 +132,10 @@ func (n *Node) SetState(s State) {
 
 // recordStatus updates a peer's record from the status that the peer reported.
 func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
+	// ReportedEmptyDir stays set once the peer has reported being empty or only just bootstrapped.
 	peer.ReportedEmptyDir = peer.ReportedEmptyDir || peerStatus.hasNeverCommitted()
+	// These are the newest command versions that the peer can read, overall and for each kind (pluggable
+	// state machine).
 	if peerStatus.EncodingVersion != peer.EncodingVersion || !maps.Equal(peerStatus.KindVersions, peer.KindVersions) {
 		peer.EncodingVersion = peerStatus.EncodingVersion
 		peer.KindVersions = peerStatus.KindVersions
@@ -134,6 +144,8 @@ func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
 	if peerStatus.State != Admitted.String() {
 		return // only a fully admitted peer's progress is worth remembering
 	}
+	// An incarnation is one run of the peer's process. For a new one, expectedProgress returns the highest
+	// progress of all earlier ones, which the peer should have found on its disk.
 	if peerStatus.Incarnation != peer.Incarnation {
 		peer.EarlierProgress, peer.Incarnation, peer.CurrentProgress, n.HasUnsavedRecords = peer.expectedProgress(
 			peerStatus.Incarnation),
@@ -173,6 +185,9 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 		}
 		return isNewlyForeign, nil
 	}
+	// RequesterProgress is what the peer remembers of this node's earlier incarnations. The check is skipped
+	// if this node sent the request in state Empty or AwaitingAdd (wasSentWhileEmpty), because the response
+	// then proves nothing about the data that it has now.
 	if (n.State == Unconfirmed || n.State == Admitted) && !ownStatus.wasSentWhileEmpty() &&
 		(peerStatus.RequesterProgress.CommitIndex > n.ProgressAtStart.CommitIndex ||
 			peerStatus.RequesterProgress.Term > n.ProgressAtStart.Term) {
@@ -187,12 +202,14 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 	}
 	n.recordStatus(peer, peerStatus)
 	peer.LastStatus, peer.HasResponded, peer.InOtherCluster = peerStatus, true, false
+	// No logs are compared: a peer confirms this node's log by responding without failing the check above.
 	peer.ConfirmedOurLog = peer.ConfirmedOurLog || !ownStatus.wasSentWhileEmpty()
 	return false, nil
 }
 
-// MustQueryLeader reports whether this node must ask a leader whose message it rejected for the leader's
-// cluster ID and for its own role in that cluster.
+// MustQueryLeader reports whether this node, having rejected a message from leader, must request that
+// leader's status. The response tells it the leader's cluster ID, and whether this node is a voter, a
+// non-voter or no member in that cluster (RequesterSuffrage).
 func (n *Node) MustQueryLeader(leader string) bool {
 	return n.State == AwaitingAdd || n.State == Refilling && n.isClusterIDUnknownFor(leader) || n.IsOnlyMember()
 }

@@ -10,6 +10,8 @@ import (
 )
 
 const (
+	// testTick is the time between two ticks of the Pacer, which delays an idle leader's messages until the
+	// next tick to save CPU wake-ups.
 	testTick = testElectionTimeout / TicksPerTimeout
 	// smallDelay is the time from a tick to the start of a wait, and from there to the event that interrupts
 	// it.
@@ -36,17 +38,20 @@ func wantDelay(t *testing.T, situation string, got, want time.Duration) {
 	}
 }
 
-func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
+func TestHeartbeatIsDelayedOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &Pacer{interval: testTick, heartbeatDelayed: notify.NewSignal()}
+		// delayHeartbeat waits for the first tick after the given time, at which the last acknowledged
+		// request was sent.
 		delayRecentHeartbeat := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
 		wantDelay(t, "idle cluster", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
 		wantDelay(t, "a new leader", measureDelay(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
 		wantDelay(t, "a late follower", measureDelay(func() { p.delayHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
 		done := make(chan func(), 1)
 		wantDelay(t, "a read begins", measureDelay(delayRecentHeartbeat, func() { done <- p.BeginRead() }), smallDelay)
+		// A second read begins and ends at once, while the first is still in progress.
 		p.BeginRead()()
 		wantDelay(t, "one of two readers is left", measureDelay(delayRecentHeartbeat, nil), 0)
 		(<-done)()
@@ -55,6 +60,8 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	})
 }
 
+// The trigger is the callback with which TriggerHeartbeats makes Raft queue the next heartbeat. If it blocks,
+// as on a stalled disk, heartbeats must still go out at each tick.
 func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -76,10 +83,12 @@ func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 }
 
 // A repeat is a request that only resends an unchanged commit index.
-func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
+func TestRepeatIsDelayedUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p, stop := &Pacer{interval: testTick}, make(chan struct{})
+		// index is the end of the log as the repeat knows it. NoteAppend tells the Pacer the new end, and
+		// BeginTransfer announces a leadership transfer.
 		delayRepeatAt := func(index uint64, wantReachedTick bool) func() {
 			return func() {
 				if got := p.delayRepeat(stop, index); got != wantReachedTick {

@@ -18,8 +18,9 @@ const (
 	pageSize = 4 << 10
 )
 
-// spareFile is the file of an obsolete segment, kept for reuse. Its blocks have been written before, so
-// syncing an append to it updates no file system metadata (ADR 30). Open deletes spare files.
+// spareFile is the file of an obsolete segment (a part of the log that has been compacted away), kept for
+// reuse. Its blocks have been written before, so syncing an append to it updates no file system metadata (ADR
+// 30). Spare files do not survive a restart: Open deletes them.
 type spareFile struct {
 	file *os.File
 	path string
@@ -38,8 +39,9 @@ func (l *Log) retireSegment(s *segment) error {
 	return nil
 }
 
-// reuseSpare turns a spare file into a segment. It syncs the new header before renaming the file, and syncs
-// the new name before returning.
+// reuseSpare turns a spare file into an empty segment of size bytes, whose first entry will have the log
+// index firstIndex. It syncs the new header before renaming the file, and syncs the new name before
+// returning.
 func reuseSpare(spare spareFile, dir string, firstIndex uint64, size int64) (_ *segment, err error) {
 	s := &segment{
 		file: spare.file, path: spare.path, firstIndex: firstIndex, fileSize: size, endOffset: segmentHeaderSize,
@@ -80,8 +82,9 @@ func (s *segment) trimTail() error {
 	return nil
 }
 
-// padToPage extends b with zeros to a page boundary if the file is reused. Otherwise the kernel would first
-// have to read the rest of the last page. b must have enough capacity.
+// padToPage extends b, which is about to be written after the last record (at endOffset), with zeros to a
+// page boundary if the file is reused. Otherwise the kernel would first have to read the rest of the last
+// page. b must have enough capacity.
 func (s *segment) padToPage(b []byte) []byte {
 	if !s.reused {
 		return b
