@@ -16,6 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// The origins of a call, as the edge (the proxy that submits it) classifies them. External callers are those
+// that are neither internal nor have an API key. They all share one quota.
 const (
 	externalCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
 	apiKeyCaller   = wire.CallerKind_CALLER_KIND_KEY
@@ -26,7 +28,9 @@ const (
 // delay.
 func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	t.Parallel()
+	// SharePercent caps each function, and all external callers together: here at 6 of the 12 calls.
 	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished, config.SharePercent = 12, 50 })
+	// The client authenticates with the role of an edge.
 	client := c.clientAs("edge", c.waitForLeader())
 	maxDelayMs := uint64(wire.MaxDelay.Milliseconds())
 	submit := func(function string, callerKind wire.CallerKind) *wire.OpResult {
@@ -47,6 +51,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	expectResult("seventh external call", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
 	expectResult("internal call", submit("f0", internalCaller), wire.Code_CODE_OK, 0)
 	expectResult("call with an API key", submit("f1", apiKeyCaller), wire.Code_CODE_OK, 0)
+	// Older edges send no caller kind (0), which counts as internal.
 	expectResult("call from an edge of the previous release", submit("f2", 0), wire.Code_CODE_OK, 0)
 
 	restarted := c.nodes[0]
@@ -73,8 +78,10 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 
 func TestQuotaLimitsIdempotencyKeys(t *testing.T) {
 	t.Parallel()
+	// Each function, and all external callers together, may hold 2 of the 4 idempotency keys.
 	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.SharePercent = 4, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
+	// hash stands for the request's content: the same key with the same hash is a duplicate (GetRepeated).
 	submit := func(function, key string, hash byte, callerKind wire.CallerKind, caller string) *wire.OpResult {
 		op := acceptOp(newID(), function, "x")
 		withIdempotencyKey(key, hash)(op.GetAccept())
@@ -177,12 +184,14 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 	t.Parallel()
 	var log syncBuffer
 	c := newCluster(t, 1, func(config *Config) {
+		// At most 10 dead letters are kept in total, and 8 per function.
 		config.DeadCount, config.DeadPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
 		config.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	client := c.clientAs("edge", c.waitForLeader())
 	expireAtOnce := func(a *wire.Accept) { a.MaxAgeMs, a.DelayMs = 1, 60_000 }
 	deadLetterID := c.submitCallWith(client, "shop", expireAtOnce)
+	// The call becomes a dead letter after 0 attempts.
 	c.waitForFinalState(client, deadLetterID, stateDead, 0)
 	listDead := func(function string) []*wire.Call {
 		r, err := client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: function}))
@@ -202,6 +211,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 	}
 	c.waitForFinalState(client, lastID, stateDead, 0)
 	c.eventually("eviction down to the global limit", func() bool {
+		// The tenth dead letter is that of "shop".
 		return len(listDead("flooded"))+len(listDead("more")) == 9
 	})
 	c.eventually("the log to say what was deleted", func() bool {

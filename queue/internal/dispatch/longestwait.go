@@ -6,9 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// waitSampleSize is the number of due calls of a function that are examined to find the longest wait. The
-// head of the queue was accepted first, but after a delay or a retry it may have become due only recently, so
-// a later call may have waited longer.
+// waitSampleSize is the number of due calls of a function that are examined to find the longest wait. A call
+// is due when it is ready for a delivery attempt. The head of the queue was accepted first, but after a delay
+// or a retry it may have become due only recently, so a later call may have waited longer.
 const waitSampleSize = 16
 
 // longestWaits returns, for each function with due calls, the longest time that one of them has waited for an

@@ -25,7 +25,8 @@ const (
 	codeStale = wire.Code_CODE_STALE
 )
 
-// onSessionChanged handles a session that was opened or ended in the state machine.
+// onSessionChanged handles a session that was opened or ended in the state machine. A session registers an
+// edge (a proxy process, which delivers calls) or a scaler with the queue, and expires unless it is renewed.
 func (a *assigner) onSessionChanged(s fsm.Session, now time.Time) {
 	existing := a.sessions[s.ID]
 	switch {
@@ -44,6 +45,7 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 	}
 	delete(a.sessions, s.ID)
 	a.closeStream(s)
+	// Free the concurrency slots that the edge held for sync calls.
 	a.releaseSessionSlots(s, now)
 	for _, att := range s.attempts {
 		a.finishAttempt(att, noResponseResult("edge lost"), now)
@@ -74,7 +76,7 @@ func (a *assigner) renewSession(id uint64, incarnation string, now time.Time) bo
 
 // attachStream gives a session a new stream, replacing any existing one. Unsent grants move to the new
 // stream. hello, the edge's first message, lists the grants that the edge has, and they are reconciled with
-// the leader's attempts.
+// the leader's attempts. node is the name of this queue node.
 func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now time.Time) *edgeStream {
 	var unsent []outboundItem
 	if s.stream != nil {
@@ -111,7 +113,7 @@ func (a *assigner) closeStream(s *session) {
 }
 
 // detachStream handles the end of a stream. Unsent grants move to the stream that replaced it, or are
-// released if there is none.
+// released if there is none: the call returns to its queue, and the attempt is not counted.
 func (a *assigner) detachStream(s *session, stream *edgeStream, unsent []outboundItem, now time.Time) {
 	unsent = append(unsent, stream.outbox...)
 	stream.outbox = nil
@@ -121,6 +123,7 @@ func (a *assigner) detachStream(s *session, stream *edgeStream, unsent []outboun
 	}
 	for _, item := range unsent {
 		att := item.grant
+		// finishCommand is set once the outcome of the attempt has been decided.
 		if att == nil || a.attempts[att.ID] != att || att.grantSent || att.finishCommand != nil {
 			continue
 		}
@@ -155,6 +158,7 @@ func (a *assigner) handleHeartbeat(s *session, heartbeat *wire.HeldHeartbeat, no
 // reconcileGrants compares the list of grants that an edge holds with the leader's attempts. It withdraws
 // obsolete grants, and releases those that the edge has repeatedly failed to list.
 func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time.Time) {
+	// A fence (fencing token) is the log index that tells the attempts of one call apart.
 	fenceByCallID := make(map[raftcmd.ID]uint64, len(edgeGrants))
 	for _, edgeGrant := range edgeGrants {
 		id, ok := parseCallID(edgeGrant.GetId())
@@ -179,7 +183,7 @@ func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time
 			continue
 		}
 		if ok && fence == 0 && att.isDirectGrant {
-			continue // the response with the direct grant may still be on its way
+			continue // a direct grant travels in the response to the submission, which may still be on its way
 		}
 		if !att.grantSent || att.finishCommand != nil {
 			continue
@@ -225,8 +229,9 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	return false
 }
 
-// finishForCallback returns the command that finishes an attempt according to its callback, which may arrive
-// before the 202 response does. It returns false if the call has no attempt in progress for this function.
+// finishForCallback returns the command that finishes an attempt according to its callback. A function that
+// responds with 202 reports the result later in a callback, which may overtake that response. It returns
+// false if the call has no attempt in progress for this function.
 func (a *assigner) finishForCallback(
 	id raftcmd.ID, function string, success bool, now time.Time,
 ) (raftcmd.Finish, bool) {

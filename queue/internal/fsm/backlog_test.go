@@ -9,9 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Calls are added in order and removed in random order. The backlog must find exactly the calls that a plain
-// map holds after the same operations, and must release its memory when it is drained.
+// The backlog is a compact store for calls that are unchanged since they were accepted. Calls are added in
+// order and removed in random order. The backlog must find exactly the calls that a plain map holds after the
+// same operations, and must release its memory when it is drained.
 func TestBacklogMatchesMapModel(t *testing.T) {
+	// Sequential skips this CPU-heavy test under the race detector. It is unrelated to t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -87,6 +89,7 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 	if m.Hash() != wantHash {
 		t.Fatalf("hash is %x, sum of record hashes is %x", m.Hash(), wantHash)
 	}
+	// The values are indexes into the list below; -1 stands for m.
 	stateByHash := map[uint64]int{m.Hash(): -1}
 	for i, other := range []*Machine{
 		New(), machineWithCalls("pbyload", "a", "b", "a"), machineWithCalls("payload", "b", "a", "a"),
@@ -121,5 +124,6 @@ func (b *backlog) approxBytes() int {
 	for i := range b.positionByID.shards {
 		slots += len(b.positionByID.shards[i].slots)
 	}
+	// A compactCall takes 40 bytes, and a slot of the ID table 8.
 	return len(b.chunkOrder)*callsPerChunk*40 + slots*8
 }

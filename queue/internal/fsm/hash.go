@@ -5,10 +5,11 @@ import (
 	"hash/crc32"
 )
 
-// The hash of the state is the sum of the hashes of its records, so the order of records does not matter.
-// Each operation subtracts the hash of the old record and adds that of the new one. Payloads are not kept in
-// memory, so their hashes cannot be subtracted. Instead, the machine's metadata record
-// (metaKeyMachineMetadata) holds the sum of the hashes of all payloads ever stored.
+// A record is a key and its value in one bucket (key space) of the store. The hash of the state is the sum of
+// the hashes of its records, so the order of records does not matter. Each operation subtracts the hash of
+// the old record and adds that of the new one. Payloads are not kept in memory, so their hashes cannot be
+// subtracted. Instead, the machine's metadata record (metaKeyMachineMetadata) holds the sum of the hashes of
+// all payloads ever stored.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -7,9 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Machine is the replicated state: calls (without their payloads), sessions, locks, replica overrides and the
-// state of the registered kinds (pluggable state machines, see Kind). Two machines that have applied the same
-// entries are equal and have produced the same store operations.
+// Machine is the replicated state: async calls (without their payloads), the sessions of edges and scalers,
+// locks, overrides (replica counts set by an operator) and the state of the registered kinds (pluggable state
+// machines, see Kind). Two machines that have applied the same entries are equal and have produced the same
+// operations on the store, which holds the state on disk.
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {

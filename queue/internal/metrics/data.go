@@ -18,7 +18,8 @@ var (
 	dataIdempotencyKeys = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
 )
 
-// storedDataMetrics returns the metrics of stored values and files.
+// storedDataMetrics returns the metrics of the values and files that users store through the data API, or nil
+// if m does not host that state.
 func storedDataMetrics(m *fsm.Machine) []prometheus.Metric {
 	state := fsm.StateOf[*datafsm.State](m)
 	if state == nil {
@@ -30,6 +31,7 @@ func storedDataMetrics(m *fsm.Machine) []prometheus.Metric {
 	metrics := []prometheus.Metric{
 		gauge(dataUsedBytes, state.UsedBytes()), gauge(dataIdempotencyKeys, state.IdempotencyKeyCount()),
 	}
+	// The tables are sets (plain values and counters), hashsets and files.
 	for dataTable := wire.DataTable_DATA_TABLE_SETS; dataTable <= wire.DataTable_DATA_TABLE_FILES; dataTable++ {
 		count, size := state.TableSize(dataTable)
 		metrics = append(metrics, gauge(dataItems, count, data.TableName(dataTable)),

@@ -8,10 +8,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Role identifies a program on the bus. Each role authenticates with one nkey, a NATS key pair.
+// Role identifies a program on the bus, the NATS cluster that the queue nodes form. Each role authenticates
+// with one nkey, a NATS key pair.
 type Role string
 
-// Values of Role.
+// Values of Role. The edge is the proxy, the queue stores async calls, and the scaler starts and stops
+// replicas.
 const (
 	RoleEdge   Role = "edge"
 	RoleQueue  Role = "queue"

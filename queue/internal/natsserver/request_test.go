@@ -24,6 +24,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	const requestCount = 100
 	keys := newKeyring(t)
 	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
+	// peer plays the edge that is asked to help; "helper" is its ID.
 	peer, _ := keys.connect(t, s.URL(), RoleEdge)
 	if _, err := peer.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) {
 		_ = m.Respond([]byte("done"))
@@ -33,6 +34,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	if err := peer.Flush(); err != nil {
 		t.Fatal(err)
 	}
+	// The requester uses the production client (package nc), which reads its private key (seed) from a file.
 	seed, err := keys.keyPairs[RoleEdge].Seed()
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package natsserver embeds the NATS server that every queue node runs. Together the servers form the bus, a
-// core NATS cluster without persistence. Each role (edge, queue or scaler) authenticates with one nkey and
-// may use only the subjects that it needs. No other package imports nats-server.
+// core NATS cluster without persistence. Each role (edge, queue or scaler) authenticates with one nkey, a
+// NATS key pair, and may use only the subjects that it needs. No other package imports nats-server.
 package natsserver
 
 import (

@@ -36,8 +36,8 @@ type Membership struct {
 	Pending bool   // the membership may not be committed yet
 }
 
-// hashMembership returns a non-zero hash of an encoded membership. It serves as the version, because the
-// library's configuration future always reports index 0.
+// hashMembership returns a non-zero hash of an encoded membership. It serves as the version in place of a log
+// index, because the Raft library's GetConfiguration always reports index 0.
 func hashMembership(encoded []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(encoded)
@@ -83,8 +83,9 @@ func toRaftConfiguration(members []Member) raft.Configuration {
 	return c
 }
 
-// addressResolver resolves members' addresses. The node's configuration takes precedence over the log, because a
-// host may have moved.
+// addressResolver resolves members' addresses. The node's configuration (its Config, as opposed to
+// raft.Configuration, the membership in the log) takes precedence over the log, because a host may have
+// moved.
 type addressResolver struct {
 	configured []Member                  // Config.Members
 	raft       atomic.Pointer[raft.Raft] // nil until raft runs
@@ -202,6 +203,7 @@ func (n *Node) Membership() Membership {
 	if len(c.Servers) > 0 {
 		m.Version = hashMembership(raft.EncodeConfiguration(c))
 	}
+	// This is the version of the last membership applied, and hence committed; 0 if none since startup.
 	appliedVersion := n.applier.membershipVersion.Load()
 	m.Pending = appliedVersion != 0 && appliedVersion != m.Version
 	return m

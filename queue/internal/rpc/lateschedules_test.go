@@ -9,8 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// A schedule is late from the first due time after its last success until a run succeeds.
+//
 // In a schedule, LastUnixMs is the latest due time for which a run was started, and DoneUnixMs the latest
-// whose run succeeded. In a run, InstantUnixMs is its due time.
+// whose run succeeded. In a run, InstantUnixMs is its due time, and Detail says how it ended.
 func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 	t.Parallel()
 	unixMsAtHour := func(n int) int64 { return time.Date(2026, 1, 1, n, 0, 0, 0, time.UTC).UnixMilli() }
@@ -18,8 +20,10 @@ func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 		Id: []byte("0123456789abcdef"), Job: "backup", Schedule: []byte(`{"Schedule":"0 * * * *"}`),
 		LastUnixMs: unixMsAtHour(0), DoneUnixMs: unixMsAtHour(0),
 	}
+	// This run belongs to no schedule, so it must be ignored.
 	jobState := &jobfsm.Job{Finished: []*wire.JobRun{{Detail: "started by a person"}}}
 	var cache dueTimeCache
+	// checkLate checks what is reported one minute past the hour. An empty want means that nothing is late.
 	checkLate := func(hourOfDay int, want string) {
 		t.Helper()
 		got, progress := "", collectProgress([]*wire.JobSchedule{schedule}, map[string]*jobfsm.Job{"backup": jobState})

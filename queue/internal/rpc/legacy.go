@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// This file has the RPCs with which edges of older releases list and change calls and dead letters. Current
-// edges forward the operator's HTTP request with the Ask RPC instead.
+// This file has the RPCs with which edges (the proxies) of older releases list and change async calls and
+// dead letters. Current edges forward the operator's HTTP request with the Ask RPC instead. Both ways use
+// leaderAPI, which implements the operations.
 
 // ListCalls lists unfinished calls, oldest first.
 func (s *Server) ListCalls(
@@ -53,7 +54,8 @@ func (s *Server) ListDead(
 	return responseOrError(&wire.ListDeadResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
 }
 
-// Redrive puts dead letters back into the queue.
+// Redrive puts the dead letter with the given ID back into the queue, or all those of the function if the ID
+// is empty.
 func (s *Server) Redrive(
 	ctx context.Context, r *connect.Request[wire.RedriveRequest],
 ) (*connect.Response[wire.RedriveResponse], error) {
@@ -65,7 +67,7 @@ func (s *Server) Redrive(
 	return responseOrError(&wire.RedriveResponse{Count: count}, err)
 }
 
-// Purge deletes dead letters.
+// Purge deletes the dead letter with the given ID, or all those of the function if the ID is empty.
 func (s *Server) Purge(
 	ctx context.Context, r *connect.Request[wire.PurgeRequest],
 ) (*connect.Response[wire.PurgeResponse], error) {
@@ -95,7 +97,7 @@ func parseSelection(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
 		// running.
 		selection.States = []fsm.State{fsm.Running, fsm.AwaitingCallback}
 	case wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING:
-		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers
+		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers; WAITING is fsm.Delayed
 	default:
 		err = connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("calls in state %v have ended", state))
 	}

@@ -54,6 +54,7 @@ func (s *Server) longPoll(
 // OnApplied is called with the changes of each applied Raft entry, and wakes the long polls for the calls and
 // runs that have finished. It does not block.
 func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
+	// The data API, which serves stored values and files, needs the changes too.
 	s.data.OnApplied(changes)
 	if changes == nil { // a snapshot was restored, so anything may have finished
 		s.waiters.wakeAll()

@@ -17,8 +17,8 @@ const (
 	neverExpires = math.MaxInt64
 )
 
-// index holds records sorted by key. The records are packed into pages, so a million of them take about 60 MB
-// and contain no pointers for the garbage collector to follow.
+// index holds records (encoded Items) sorted by key. The records are packed into pages, so a million of them
+// take about 60 MB and contain no pointers for the garbage collector to follow.
 //
 // Page boundaries differ between nodes, so no result may depend on them. The zero value is an empty index.
 type index struct {

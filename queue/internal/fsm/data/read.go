@@ -23,6 +23,7 @@ func (s *State) Get(t wire.DataTable, key string, nowMs int64) (Item, bool) {
 
 // FileMetadata returns the content type and the name of a file item.
 func (it *Item) FileMetadata() (contentType, name string) {
+	// Inline is the short text that an item keeps in memory.
 	contentType, name, _ = strings.Cut(it.Inline, "\n")
 	return contentType, name
 }
@@ -48,9 +49,12 @@ func (s *State) UsedBytes() uint64 { return s.usedBytes }
 
 // FitsQuota reports whether a write of the given size would currently stay within the quota of maxBytes.
 func (s *State) FitsQuota(w *wire.DataWrite, size, maxBytes uint64) bool {
+	// A large file is uploaded in parts. ChargedBytes rounds a small size up to the minimum that an item
+	// costs.
 	if w.GetUpload() != nil { // the parts are stored before the file that they replace is removed
 		return s.usedBytes+ChargedBytes(size) <= maxBytes
 	}
+	// The write's Key is its idempotency key. A duplicate stores nothing, so it always fits.
 	_, isDuplicate := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
 	return isDuplicate || s.itemFitsQuota(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
 }

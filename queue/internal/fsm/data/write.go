@@ -55,6 +55,8 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 // replayResult returns the saved result of the earlier write with the same idempotency key, or an error if
 // the requests differ.
 func replayResult(keyItem *Item, idempotencyKey *wire.DataKey) fsm.Result {
+	// Inline, the text that an item keeps in memory, is here the request hash, the ETag, a space and the
+	// Detail.
 	savedResult, isSameRequest := strings.CutPrefix(keyItem.Inline, string(idempotencyKey.GetRequest()))
 	if !isSameRequest {
 		return fsm.Result{Code: fsm.Invalid, Detail: DetailKeyReused}
@@ -92,6 +94,7 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	if exists {
 		a.dropItem(t, &stored)
 	}
+	// Tell the state machine's watchers that the item has changed.
 	a.entry.Notify(ItemKey{Table: w.GetTable(), Key: key})
 	if item == nil {
 		return fsm.Result{IssuedID: a.entry.NextSeq(), Detail: detail}
@@ -122,11 +125,13 @@ func (a applier) prepareItem(
 			item.Inline = string(change.Body)
 		}
 		return item, w.GetId(), nil
+	// The write completes a file whose content was uploaded earlier, in parts.
 	case *wire.DataWrite_Upload:
 		upload, ok := a.getItem(tableUploads, string(change.Upload.GetId()))
 		if !ok || t != tableFiles || upload.Size != change.Upload.GetSize() {
 			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: DetailUploadIncomplete}
 		}
+		// Seq is the sequence number under which the content is stored, and Parts the number of parts.
 		item.Size, item.Seq, item.Parts, item.Checksum = upload.Size, upload.Seq, upload.Parts, change.Upload.GetSum()
 		return item, w.GetId(), nil
 	}
@@ -154,6 +159,7 @@ func (a applier) storeContent(t table, w *wire.DataWrite, item *Item) {
 	switch {
 	case w.GetUpload() != nil:
 		upload, _ := a.getItem(tableUploads, string(w.GetUpload().GetId()))
+		// The uploaded content stays in the store, and now belongs to item.
 		a.removeItemRecord(tableUploads, &upload)
 	case item.Size > 0 && (t == tableFiles || item.Inline == ""):
 		item.Seq = a.entry.PutPayload(w.GetBody())

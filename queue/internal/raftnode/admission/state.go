@@ -96,8 +96,8 @@ type Status struct {
 	// KindVersions maps each kind (pluggable state machine) that the node knows to the newest command version
 	// that it can read.
 	KindVersions map[string]uint8 `json:"kinds,omitempty"`
-	// RequesterProgress is what the responder remembers of the requester's earlier incarnations. It is only
-	// set in responses.
+	// RequesterProgress is the highest progress that the responder remembers of the requester's earlier
+	// incarnations. A requester that has less has lost data. It is only set in responses.
 	RequesterProgress Progress `json:"known"`
 	// RequesterSuffrage is the requester's role in the responder's latest membership. It is only set in
 	// responses.

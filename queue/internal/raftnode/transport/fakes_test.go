@@ -16,12 +16,14 @@ func newTestTransport(t *testing.T, network *raft.NetworkTransport) *GuardedTran
 	})
 }
 
-// openGate is a Gate that allows all outgoing messages. Its other methods must not be called.
+// openGate is a Gate (the check of which Raft messages a node may send and receive) that allows all outgoing
+// messages. Its other methods must not be called.
 type openGate struct{ Gate }
 
 func (openGate) CheckOutgoing(raft.ServerID) error { return nil }
 
-// plainAddresses implements Members for a StreamLayer without TLS, in which addresses are just host:port.
+// plainAddresses implements Members for a StreamLayer without TLS. Its addresses are just host:port, whereas
+// a real node packs several addresses into one. Its other methods must not be called.
 type plainAddresses struct{ Members }
 
 func (plainAddresses) DialAddress(address raft.ServerAddress) string { return string(address) }

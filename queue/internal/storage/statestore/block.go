@@ -81,7 +81,7 @@ func (l blockLayout) standaloneBucket(tx *bbolt.Tx) *bbolt.Bucket {
 
 func seqKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
 
-// seqValue is a value with its sequence number and, if known, its position in the log.
+// seqValue is a value with its sequence number and, if known, its position in the Raft log.
 type seqValue struct {
 	seq         uint64
 	value       []byte
@@ -286,6 +286,7 @@ func (w *writeTx) writeBlockBucket(layout blockLayout, values []seqValue) error 
 		return err
 	}
 	var lastRef reference
+	// A reference points at a payload's bytes in the Raft log, which saves writing them again.
 	if layout.allowsReferences() {
 		if lastRef, err = lastReference(w.tx); err != nil {
 			return err
@@ -305,6 +306,7 @@ func (w *writeTx) writeBlockBucket(layout blockLayout, values []seqValue) error 
 		case item.value == nil:
 		case item.seq < nextUnusedSeq:
 			standalone = append(standalone, item)
+		// Only log entries above referenceFloor may be referenced, and references must stay in log order.
 		case layout.allowsReferences() && item.logPosition.Index > w.referenceFloor &&
 			item.logPosition.Index >= lastRef.index &&
 			len(item.value) >= minReferencedBytes:

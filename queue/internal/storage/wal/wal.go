@@ -276,6 +276,8 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 	isNewSegment := s == nil || s.endOffset+totalSize > s.fileSize
 	if isNewSegment {
 		if s != nil {
+			// Only the newest segment may have old data after its last record, so remove any before starting
+			// the next.
 			if err := s.trimTail(); err != nil {
 				return l.markFailed(err)
 			}
@@ -317,6 +319,8 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 // writeAndSync writes the buffer at the end of s. A failed fsync is fatal, because the disk's contents are
 // then unknown.
 func (l *Log) writeAndSync(s *segment, isNewSegment bool) error {
+	// In a reused file, padToPage pads the write with zeros so that the kernel need not read the last page
+	// first.
 	if _, err := s.file.WriteAt(s.padToPage(l.buffer), s.endOffset); err != nil {
 		return l.undoAppend(s, isNewSegment, fmt.Errorf("writing to %s: %w", filepath.Base(s.path), err))
 	}
