@@ -19,7 +19,9 @@ import (
 // generateManAndCompletion builds and runs slimfaas to write its manual pages and shell completions to
 // r.workDir/share.
 func (r *release) generateManAndCompletion(ctx context.Context) error {
-	program := filepath.Join(r.workDir, "pages") // started under this name, slimfaas runs the page generator
+	// started under this name, slimfaas writes its manual pages and completions
+	program := filepath.Join(r.workDir, "pages")
+	// goEnv(nil) builds for this machine instead of a release target.
 	_, err := r.runCommand(ctx, goEnv(nil), "go", "build", "-buildvcs=false", "-tags", "pages", "-o", program, cliPackage)
 	if err != nil {
 		return err
@@ -104,6 +106,7 @@ func (r *release) packageContents(t target, format string) (files.Contents, erro
 		"/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
 	addContent(filepath.Join(r.root, "LICENSE"), "/usr/share/doc/slimfaas/copyright", "", 0o644)
 	addContent(filepath.Join(r.workDir, libraryLicencesFile), "/usr/share/doc/slimfaas/"+libraryLicencesFile, "", 0o644)
+	// List the files in share/man. The empty string adds no prefix to their names.
 	manPages, err := listEntries(filepath.Join(r.workDir, "share"), "man", "")
 	if err != nil {
 		return nil, err

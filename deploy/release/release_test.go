@@ -143,7 +143,8 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 	}
 }
 
-// Switching from the overlay to a release must change nothing but the image names.
+// A release's Kubernetes objects are rendered from the kustomize overlay kubernetes/overlays/demo. A user who
+// switches from that overlay to a release must get the same objects, except for the image names.
 func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs a kubectl on PATH, of whatever package")
@@ -154,10 +155,12 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	}
 	r := newStubRelease(t)
 	r.imageRepo, r.version = "slimfaas", "dev"
+	// The map gives the tag of each image.
 	got, err := r.renderKubernetes(map[string]string{"edge": "dev", "queue": "dev", "scaler": "dev"})
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Skip the first line, a title comment that only the release has.
 	gotLines, wantLines := strings.Split(got, "\n")[1:], strings.Split(string(want), "\n")
 	for i := range min(len(gotLines), len(wantLines)) {
 		if gotLines[i] != wantLines[i] {
@@ -169,7 +172,7 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	}
 }
 
-func TestNotesHaveTheNewestChanges(t *testing.T) {
+func TestReleaseNotesUseNewestUpgradeGuideSection(t *testing.T) {
 	since, changes, err := latestChanges("# Upgrade\n\n## Other\n\n### Since abc\n\n" +
 		"See [this](overview.svg), [that](#there) and [them](https://example.com/).\n\n### Since older\n\nOld.\n")
 	if err != nil || since != "abc" {

@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// defaultPorts are the internal and the public port of an edge on this machine, in containers or in a local
-// stack.
+// defaultPorts are the internal port (for operators and trusted callers) and the public port of an edge on
+// this machine. The edge may run in a container or in a local stack, which is the set of processes that
+// `slimfaas up` starts.
 var defaultPorts = []int{30031, 30021}
 
 const (
@@ -49,6 +50,7 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 			return nil, err
 		}
 		connector.tunnelClosed = closed
+		// The last argument is called when the client is closed.
 		return cli.NewEdge(address, apiKey, stop)
 	}
 	if address != "" {

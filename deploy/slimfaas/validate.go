@@ -35,7 +35,8 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 				}
 				reports[i], hasErrors = report, hasErrors || report.HasErrors()
 			}
-			// A Service in one file may route past SlimFaas to a function in another, so check every pair.
+			// A Kubernetes Service in one file may send traffic directly to a function in another, bypassing
+			// SlimFaas, so check every pair.
 			for i, report := range reports {
 				for _, other := range reports {
 					if other != report {
@@ -51,6 +52,8 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 	}
 }
 
+// printFindings prints one line for each finding, without any terminal escape sequences that the file
+// contained.
 func printFindings(c *cobra.Command, file string, findings []check.Finding) {
 	for _, finding := range findings {
 		fmt.Fprintln(c.OutOrStdout(), printable.String(file+":"+finding.String()))
@@ -75,6 +78,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	}
 	report, err := check.CheckFile(content)
 	if errors.Is(err, check.ErrLocalManifest) {
+		// The second argument selects where a stack's programs come from. It has no effect on validation.
 		local := local.New(environ, local.SameExecutable)
 		local.SetArgs([]string{"validate", "-f", file})
 		local.SetOut(c.OutOrStdout())

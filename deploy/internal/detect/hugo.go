@@ -9,6 +9,7 @@ var hugoBaseURLPattern = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
 
 // hugoServerCommand runs Hugo's server with relative links, and with live reload through the SlimFaas proxy.
 // By default both would point to Hugo's own port, which is closed while the site is scaled to zero.
+// ${SLIMFAAS_URL##*:} expands to the port of the proxy's URL.
 const hugoServerCommand = `hugo server --port $PORT --baseURL / --appendPort=false --liveReloadPort ${SLIMFAAS_URL##*:}`
 
 // detectHugo returns a command that serves a Hugo site from its sources, or nil if the project is not one.
@@ -36,7 +37,8 @@ func (pr project) findHugoConfig() string {
 	return ""
 }
 
-// isHugoPreview reports whether a page was written by `hugo server`. Its links point to that server's port.
-func (pr project) isHugoPreview(page string) bool {
-	return strings.Contains(pr.readFile(page), "/livereload.js?") && pr.findHugoConfig() != ""
+// isHugoPreview reports whether the HTML file at pagePath was written by `hugo server`. The links of such a
+// page point to that server's port.
+func (pr project) isHugoPreview(pagePath string) bool {
+	return strings.Contains(pr.readFile(pagePath), "/livereload.js?") && pr.findHugoConfig() != ""
 }

@@ -1,6 +1,7 @@
 package detect
 
 // detectPHP returns the command for Laravel's server or PHP's built-in one, or nil if the project is not PHP.
+// The placeholder {port} is replaced by the assigned port when the command is started.
 func detectPHP(pr project) (*startCommand, error) {
 	switch {
 	case pr.hasFile("artisan"):

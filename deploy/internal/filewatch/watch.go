@@ -87,9 +87,10 @@ func resolveLinks(files []string) map[string]bool {
 
 // watcher holds the state of one call of Watch.
 type watcher struct {
-	dir            string
-	notifier       *fsnotify.Watcher
-	rules          *ignoreRules
+	dir      string
+	notifier *fsnotify.Watcher
+	rules    *ignoreRules
+	// classifier decides whether the application or the user changed a file.
 	classifier     *classifier
 	extraFiles     map[string]bool // Options.ExtraFiles, with symbolic links resolved
 	watchedDirs    map[string]bool // directories in which all files are watched
@@ -108,7 +109,7 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 		case <-ctx.Done():
 			return nil
 		case <-sampler.C:
-			w.classifier.sampleWrites()
+			w.classifier.sampleWrites() // record the application's write counters, as a baseline for later changes
 		case err, ok := <-w.notifier.Errors:
 			if !ok {
 				return errors.New("file watcher closed unexpectedly")
@@ -137,6 +138,8 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 			if len(paths) == 0 {
 				continue
 			}
+			// The classifier counts how often in a row the same files cause a restart, to detect a restart
+			// loop.
 			w.classifier.recordRestartTrigger(paths, time.Now())
 			onChange(paths)
 		}
@@ -161,6 +164,8 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 	if !w.watchedDirs[filepath.Dir(e.Name)] { // the directory is watched only for one of Options.ExtraFiles
 		return nil
 	}
+	// The pattern matches logs, databases and compiler output. Such a file is tracked, so that writes to it
+	// do not count as evidence that the application changed another file.
 	if generatedFilePattern.MatchString(name) {
 		w.classifier.monitor.trackAppLogFile(e.Name)
 	}
@@ -186,7 +191,7 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 	return nil
 }
 
-// handleFileChange records the change of a file, unless the application made it.
+// handleFileChange records the change of a file, unless the application made it. name is relative to w.dir.
 func (w *watcher) handleFileChange(name string, created bool) {
 	if w.classifier.isAppWrite(name, time.Now()) {
 		// An earlier write to this file may have been taken for a user edit, before the writing process was
@@ -267,6 +272,7 @@ func (w *watcher) watchTree(name string, onFile func(file string)) error {
 				onFile(entryPath)
 			default:
 				if info, err := e.Info(); err == nil {
+					// A checksum of the file's end lets the classifier recognize a later append.
 					w.classifier.rememberFingerprint(entryPath, info)
 				}
 			}

@@ -16,6 +16,10 @@ import (
 )
 
 // Defaults and limits. They follow the manifest format of SlimFaas for .NET where it defines them.
+//
+// A manifest describes a stack, which is the set of processes of one local installation. Besides the user's
+// functions, these are edges (the proxies), queue nodes (a Raft cluster that stores async calls) and scalers
+// (which decide how many replicas run).
 const (
 	defaultName           = "slimfaas-local"
 	defaultQueueNodes     = 3
@@ -55,6 +59,8 @@ func ReadText(file string, text []byte, vars Variables) (*Manifest, error) {
 	return readAndMerge([]string{file}, vars, func(string) (*node, []Problem) { return parse(file, string(text)) })
 }
 
+// readAndMerge implements Read and ReadText. load parses one file into a tree of nodes, each of which is a
+// YAML value with its file and line.
 func readAndMerge(files []string, vars Variables, load func(path string) (*node, []Problem)) (*Manifest, error) {
 	var tree *node
 	var problems, emptyFileWarnings []Problem
@@ -69,6 +75,7 @@ func readAndMerge(files []string, vars Variables, load func(path string) (*node,
 		}
 		tree = merge(tree, n)
 	}
+	// Replace every ${NAME}. The empty string is the key path of the root.
 	problems = append(problems, vars.expandTree(tree, "")...)
 	dir, err := filepath.Abs(filepath.Dir(files[0]))
 	if err != nil {
@@ -220,6 +227,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	} else if annotationNode == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
+	// The function is also served under the host name NAME.localhost, so that name is included in the check.
 	for _, text := range function.Warnings(f.key,
 		annotationsWithLocalhostName(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
@@ -243,7 +251,8 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
 	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
 	for _, p := range problems {
-		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p)) // a non-fatal error
+		// Broken lists errors that do not invalidate the manifest
+		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p))
 	}
 	m.Functions = append(m.Functions, out)
 }
@@ -302,6 +311,7 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing")
 	} else if n.get("command").kind == scalar { // a shell command; "$@" appends the arguments that a run is started with
+		// The final "sh" becomes $0, so that the run's arguments start at $1.
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
 	annotations := b.readStringMap(n.get("annotations"), keyPath+".annotations")
@@ -317,6 +327,7 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	if len(b.problems) > 0 {
 		return out, false
 	}
+	// The default of 0 means that no timeout is set.
 	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 0)
 	// By default, a finished run is kept for 60 seconds, and a failed run is retried once.
@@ -355,6 +366,7 @@ func (b *manifestBuilder) addProcess(m *Manifest, f field) {
 	}
 	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
+	// The default of 0 means that no timeout is set.
 	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 0)
 	switch port := n.get("port"); {
@@ -473,6 +485,7 @@ func (b *manifestBuilder) readInt(n *node, keyPath string, fallback, minValue, m
 	return v
 }
 
+// readPort reads a TCP port. It returns fallback if n is nil or invalid.
 func (b *manifestBuilder) readPort(n *node, keyPath string, fallback int) int {
 	return b.readInt(n, keyPath, fallback, 1, 65535)
 }

@@ -43,7 +43,7 @@ func TestDotNetEnvironmentIsAccepted(t *testing.T) {
 	}
 }
 
-func TestPort(t *testing.T) {
+func TestPublicPortPrefersPublicAddressToASPNetCoreURLs(t *testing.T) {
 	for _, test := range []struct {
 		public, urls string
 		want         int // the port, or 0 if an error is expected
@@ -77,6 +77,8 @@ func TestDockerHostUsesMountedSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+	// Each key is a value of DOCKER_HOST. If it is empty, or names a socket that exists only on the host
+	// machine, the socket that is mounted into the container is used.
 	for host, want := range map[string]string{
 		"":                           "unix://" + path,
 		"unix:///of/the/machine":     "unix://" + path,
@@ -90,7 +92,8 @@ func TestDockerHostUsesMountedSocket(t *testing.T) {
 	}
 }
 
-// docs/configuration.md is generated from the programs' settings, so it lists every alias that they read.
+// An alias is the .NET-style name of a setting, such as SlimData__Directory. docs/configuration.md is
+// generated from the settings of all SlimFaas programs, so it lists every alias that they read.
 func TestSettingsThatOtherProgramsReadAreNotWarnedAbout(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/configuration.md")
 	if err != nil {

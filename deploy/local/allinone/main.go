@@ -1,6 +1,7 @@
 // Command allinone is the entry point of the slimfaas image, which runs the whole system in one container.
 //
-// It runs one queue node, one edge, one scaler, and docker-driver, which holds the Docker socket (ADR 36).
+// It runs one queue node (which stores async calls), one edge (the proxy), one scaler (which decides how many
+// replicas run), and docker-driver, which holds the Docker socket (ADR 36).
 //
 // It starts as root, prepares the data directory, and replaces itself with `scaler docker-driver`. That
 // remains the container's first process, and the only one that runs as root. docker-driver then starts this
@@ -40,6 +41,7 @@ Settings are environment variables, those of edge, queue and scaler among them; 
 `
 
 func main() {
+	// The image links /bin/wget to this program, for health checks in Compose files that call wget.
 	if filepath.Base(os.Args[0]) == "wget" {
 		os.Exit(wget(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}
@@ -52,6 +54,7 @@ func main() {
 func run(args, environ []string, stdout, stderr io.Writer) error {
 	switch command := append(args, "")[0]; command {
 	case "":
+		// This is the first instance, which runs as root and replaces itself with docker-driver.
 		return bootstrap(environ, stderr)
 	case superviseCommand:
 		return runSupervisor(environ, stderr)
@@ -90,6 +93,7 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("finding own executable: %w", err)
 	}
+	// The first signal cancels ctx, and the second closes forceStopCh.
 	ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err = supervisor.Run(ctx, supervisor.Options{

@@ -36,7 +36,8 @@ func New(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: longHelp,
 		GroupID: cli.HelpGroupSystem,
-		Args:    cli.ArgsBetween(0, 1, ""),
+		// The message for too few arguments is empty, because none is required.
+		Args: cli.ArgsBetween(0, 1, ""),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir := "."
 			if len(args) > 0 {

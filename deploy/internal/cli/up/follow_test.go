@@ -41,6 +41,7 @@ func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 			t.Fatalf("nothing, want %q", want)
 		}
 	}
+	// A line of the form "--- TIME …" is the supervisor's note about the process, which followLog skips.
 	write("--- 2026-01-02T03:04:05.678Z started, pid 5\none\ntw")
 	expectLine("one")
 	write("o\n")
@@ -50,11 +51,13 @@ func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 	}
 	write("three\nfour")
 	expectLine("three")
+	// Cancellation flushes the last line, although it has no newline.
 	cancel()
 	<-done
 	expectLine("four")
 }
 
+// The phrases complete "it sleeps", and give the idle time after which a function is scaled to zero.
 func TestDescribeIdleTimeout(t *testing.T) {
 	t.Parallel()
 	var got []string

@@ -9,9 +9,13 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
+// A stack is a supervisor and the SlimFaas processes that it runs. Projects share one stack, unless their
+// manifest configures the stack or their directory already holds state. The nodes are those of the queue
+// cluster.
 func TestLocateStack(t *testing.T) {
 	t.Parallel()
-	const makeRunStateDir = ".slimfaas/local/"
+	// The Makefile target `make run` keeps its state here, with one directory for each queue node.
+	const makefileStateDir = ".slimfaas/local/"
 	for _, c := range []struct {
 		name, manifestYAML string
 		existingDirs       []string
@@ -24,8 +28,8 @@ func TestLocateStack(t *testing.T) {
 		{"ports", "processPorts: {from: 7000, to: 7100}", nil, "own", 1},
 		{"a state directory", "state: {directory: data}", nil, "data", 1},
 		{"data of make run", "", []string{
-			makeRunStateDir + "queue-0/log", makeRunStateDir + "queue-1/log", makeRunStateDir + "queue-2/log",
-		}, makeRunStateDir, 3},
+			makefileStateDir + "queue-0/log", makefileStateDir + "queue-1/log", makefileStateDir + "queue-2/log",
+		}, makefileStateDir, 3},
 		{"data of slimfaas local up", "name: shop", []string{".slimfaas/shop"}, ".slimfaas/shop", 1},
 	} {
 		projectDir := t.TempDir()
@@ -51,6 +55,7 @@ func TestLocateStack(t *testing.T) {
 		case "own":
 			want = statedir.DedicatedStackDir("/state/slimfaas", projectDir)
 		}
+		// The stack's settings must omit the project's functions, and the original manifest must keep them.
 		if location.stateDir != want || location.stackSettings.Cluster.Nodes != c.wantNodes ||
 			len(location.stackSettings.Functions) > 0 ||
 			len(m.Functions) != 1 {

@@ -79,6 +79,8 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
 	}
+	// The registry is a directory that records this user's running sessions, so that `slimfaas down` finds
+	// them.
 	sessions, err := openRegistry(o.environ)
 	if err != nil {
 		return err
@@ -90,6 +92,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	for _, p := range append(app.manifest.Warnings, app.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}
+	// Choose between the shared stack and one dedicated to this project.
 	location, err := o.locateStack(app.manifest)
 	if err != nil {
 		return err
@@ -103,6 +106,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir)}
 	if o.isBackgroundProcess {
 		record.LogFile = sessions.logPath(s.projectDir)
+		// Stdout is the log file here. truncatingLog empties it when it reaches its size limit.
 		s.printer = newPrinter(&truncatingLog{file: os.Stdout})
 	}
 	entry, err := sessions.register(record)

@@ -49,12 +49,14 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
-// startScriptRun starts a run of a shell script. The returned function takes a run state or an event type,
-// and waits until the run reaches that state or such an event arrives.
+// startScriptRun starts a run (one execution of a job) of a shell script, and gives the run the specified
+// name. The returned function takes a run state or an event type, and waits until the run reaches that state
+// or such an event arrives. It returns the last status of the run that it saw.
 func startScriptRun(
 	t *testing.T, name, script string, request job.Request,
 ) (*Runner, func(state string) wire.LocalRun) {
 	t.Helper()
+	// Complete fills in the defaults and validates the configuration.
 	configuration, errs := job.Configuration{
 		Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}},
 	}.Complete()
@@ -101,8 +103,11 @@ func startScriptRun(
 	}
 }
 
-// newStartRequest returns a scaler's request to start the run name of the job "script", with the fencing
-// token 5.
+// newStartRequest returns the request with which a scaler starts a run of the job "script" under the given
+// name.
+//
+// Its epoch is 5. The epoch is the fencing token of the leading scaler: the runner rejects a request whose
+// epoch is lower than one it has seen. DropRun takes the epoch as its second argument.
 func newStartRequest(
 	t *testing.T, configuration job.Configuration, name string, request job.Request,
 ) wire.LocalRunStart {
@@ -131,6 +136,7 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 		t.Errorf("a deposed leader dropped it: %v", err)
 	}
 	var log strings.Builder
+	// Copy the last 2 lines of the run's log. The true argument follows the log until the run has ended.
 	if err := r.Output(t.Context(), &log, "ends", 2, true); err != nil || !strings.HasPrefix(log.String(), "red big") {
 		t.Errorf("output %q, %v", log.String(), err)
 	}
@@ -138,6 +144,7 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 		t.Error(err)
 	}
 	waitForState(wire.LocalEventRunDeleted)
+	// ErrUnknownFunction is also the error for an unknown run.
 	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknownFunction) {
 		t.Errorf("the dropped run still has output: %v", err)
 	}
@@ -214,6 +221,7 @@ func TestStartRunIsIdempotent(t *testing.T) {
 	if err := r.DropRun("same", 5); err != nil {
 		t.Error(err)
 	}
+	// A process that is killed by a signal has the exit code 128 plus the signal's number, and SIGTERM is 15.
 	if run := waitForState(wire.LocalEventRunDeleted); run.State != wire.LocalRunFailed || run.ExitCode != 128+15 {
 		t.Errorf("%+v", run)
 	}
@@ -248,6 +256,7 @@ func TestStartRunRejectsInvalidRequests(t *testing.T) {
 // repeated.
 func TestResultsSurviveRestart(t *testing.T) {
 	t.Parallel()
+	// The run named "over" finishes before the restart, and "interrupted" does not.
 	r, waitForState := startScriptRun(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`,
 		job.Request{BackoffLimit: new(int)})
 	waitForState(wire.LocalRunFailed)
@@ -261,6 +270,7 @@ func TestResultsSurviveRestart(t *testing.T) {
 		finished.State != wire.LocalRunFailed || finished.ExitCode != 3 || finished.Output != "done\n" {
 		t.Fatalf("restored runs: %+v", restarted.runs)
 	}
+	// The epoch 6 is that of a new leader.
 	if err := restarted.DropRun("over", 6); err != nil {
 		t.Error(err)
 	}

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blockSize is the number of ports reserved for each stack. It leaves ample room: a queue node needs five
-// ports, an edge four and a scaler two.
+// blockSize is the number of ports reserved for each stack, which is one local installation of SlimFaas. It
+// leaves ample room for the stack's processes: a queue node needs five ports, an edge (the proxy) four and a
+// scaler two.
 const blockSize = 100
 
 // Block is a range of ports reserved for one running stack of this user. Without it, two stacks that start at
@@ -29,6 +30,7 @@ func ReserveBlock(name string) (*Block, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The blocks of all stacks lie in this range, just below the system's ephemeral ports.
 	low, high := stackPortRange()
 	blockCount := (high - low + 1) / blockSize
 	h := fnv.New32a()
@@ -74,7 +76,7 @@ func checkPrivateDir(dir string) error {
 
 func (b *Block) contains(port int) bool { return port >= b.firstPort && port < b.firstPort+blockSize }
 
-// Release makes the block and all claimed ports available to other stacks.
+// Release makes the block, and the single ports locked in portLocks, available to other stacks.
 func (b *Block) Release() error {
 	if b.portLocks.file != nil {
 		b.portLocks.file.Close()

@@ -43,8 +43,9 @@ type healthState struct {
 	protocolByPort  map[int]protocolEvidence // whether each probed port speaks HTTP/1
 }
 
-// defaultPathProbeInterval is the interval between requests for the default path once the function is ready.
-// It is long, because an application with one handler for all paths does real work for each request.
+// defaultPathProbeInterval is the interval between requests for the default path, /health, once the function
+// is ready. It is long, because an application with one handler for all paths does real work for each
+// request.
 const defaultPathProbeInterval = 30 * time.Second
 
 // nextCheck returns the check to run now. Between two requests for the default path, only the port is
@@ -110,7 +111,7 @@ func isPathRejected(err error) bool {
 	return status.Code/100 == 4
 }
 
-// tcpCheck returns a check with the timing of conf that only connects to the port.
+// tcpCheck returns a copy of check that keeps its timing but only connects to the port.
 func tcpCheck(check function.Health) function.Health {
 	check.Path = ""
 	return check
@@ -168,4 +169,5 @@ func (h *healthState) probeInterval(now time.Time) time.Duration {
 	return lateStartupProbeInterval
 }
 
+// prober sends the health probes of all replicas.
 var prober = probe.Prober{UserAgent: "slimfaas-local"}
