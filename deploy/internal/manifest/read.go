@@ -251,7 +251,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
 	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
 	for _, p := range problems {
-		// Broken lists errors that do not invalidate the manifest
+		// Broken lists errors that do not invalidate the manifest.
 		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p))
 	}
 	m.Functions = append(m.Functions, out)
