@@ -19,9 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// extendLogsCommand makes the `logs` command also show logs that the edge's API does not serve, such as those
-// of edge, queue and scaler themselves. Those logs are kept by whatever runs the processes, so the command
-// calls kubectl, tail or docker, depending on the installation.
+// extendLogsCommand makes the `logs NAME [RUN]` command c also show logs that the API of the edge (the proxy)
+// does not serve, such as those of SlimFaas' own programs: edge, queue and scaler. Those logs are kept by
+// whatever runs the processes, so the command calls kubectl, tail or docker, depending on the installation.
 func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
 	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
@@ -29,6 +29,7 @@ func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 		var edgeErr error
 		if !componentNamePattern.MatchString(args[0]) {
 			edgeErr = runViaEdge(c, args)
+			// A second argument names a run of a job, for which there is no such fallback.
 			if !cli.IsLogsUnavailable(edgeErr) || len(args) > 1 {
 				return edgeErr
 			}
@@ -72,6 +73,8 @@ func (connector *edgeConnector) logCommands(
 		}
 		return [][]string{argv}, err
 	}
+	// A local stack is a SlimFaas that runs as plain processes. Use the first one found for the working
+	// directory.
 	if stacks := localStacks(ctx, connector.environ); len(stacks) > 0 {
 		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
 		argv := []string{"tail", "-n", tailArg}
@@ -111,6 +114,8 @@ func (connector *edgeConnector) kubectlTarget(ctx context.Context, name string) 
 	}
 	for _, f := range functions {
 		if f.Name == name {
+			// A function's name may have the form NAME.NAMESPACE. PodType is its kind of workload, such as
+			// Deployment.
 			shortName, namespace, qualified := strings.Cut(name, ".")
 			if !qualified {
 				namespace = connector.kubernetesNamespace

@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// runCLI runs a command line. If address is not nil, the CLI looks for an edge at its port, as it would at a
-// default port.
+// runCLI runs a command line. If address is not nil, the CLI looks for an edge (the SlimFaas proxy) at its
+// port, as it would at a default port. It first tries port 1, which stands for a default port on which
+// nothing listens.
 func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, errOutput string) {
 	t.Helper()
 	var ports []int
@@ -32,7 +33,8 @@ func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, er
 	return status, stdout.String(), stderr.String()
 }
 
-// Each command runs with its required arguments, with --help, with an unknown flag, and without arguments.
+// With no SlimFaas running, each command is run with its required arguments, with --help, with an unknown
+// flag, and without arguments.
 func TestEveryCommandWithoutRunningStack(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("PATH", "") // neither docker nor kubectl
@@ -77,6 +79,7 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		if status != c.wantStatus || out != "" || !strings.Contains(err, c.wantErr) || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %s: %d\n%s%s", c.args, status, out, err)
 		}
+		// Only the command tree is needed, so it gets no environment and no ports to search.
 		command, _, _ := newRootCommand(nil, nil).Find(words)
 		name := strings.Fields(command.CommandPath())[1:]
 		if status, out, err := runCLI(t, nil, append(name, "--help")...); status != 0 || err != "" ||

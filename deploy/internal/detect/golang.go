@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// detectGo returns the command that runs the project's main package, or else one below cmd. `go run` caches
-// the executable, so a cold start does not compile again.
+// detectGo returns the command that runs the main package in the project's root, or else one below cmd. It
+// returns nil and no error if there is none. `go run` caches the executable, so restarting an application
+// that was scaled to zero does not compile it again.
 func detectGo(pr project) (*startCommand, error) {
 	if files := pr.mainPackageFiles("."); len(files) > 0 {
 		if pr.inGoModule() {

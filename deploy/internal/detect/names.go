@@ -11,6 +11,7 @@ import (
 )
 
 const (
+	// minNameLength is the length below which a generated name gets a suffix, so that "ui" becomes "ui-app".
 	minNameLength = 3
 	maxNameLength = 63 // the limit for a label of a host name
 )
@@ -62,11 +63,11 @@ func padShortName(name, suffix string) string {
 	return name
 }
 
-// nameSet holds the names that are in use.
+// nameSet holds the names that are already used in the manifest that is being generated.
 type nameSet map[string]bool
 
-// claimUnique adds name to the set and returns it, with a number appended if it was taken.
-func (n nameSet) claimUnique(name string) string {
+// addUnique adds name to the set and returns it, with a number appended if it was taken.
+func (n nameSet) claimUnique /*→addUnique*/ (name string) string {
 	uniqueName := name
 	for i := 2; n[uniqueName]; i++ {
 		suffix := fmt.Sprintf("-%d", i)

@@ -54,7 +54,9 @@ func (pr project) pythonCommand() []string {
 	return []string{"python"}
 }
 
-// detectDjango returns the command for Django's development server, without its auto-reloader process.
+// detectDjango returns the command for Django's development server, without its auto-reloader process, or nil
+// if the project does not use Django. Here and below, {port} is a placeholder for the port that the
+// application is assigned when it starts.
 func detectDjango(pr project) (*startCommand, error) {
 	if !strings.Contains(pr.readFile("manage.py"), "django") {
 		return nil, nil
@@ -103,8 +105,9 @@ var pythonFrameworks = []struct {
 	{"http", "http.server", "serve_forever("},
 }
 
-// detectPython returns the start command for an application of a Python web framework. The application's file
-// must have a conventional name, or be the only file that contains an application.
+// detectPython returns the start command for an application of a Python web framework, or nil if it finds
+// none. The application's file must have a conventional name, or be the only file that contains an
+// application.
 func detectPython(pr project) (*startCommand, error) {
 	conventionalFiles := []string{"app.py", "main.py", "wsgi.py", "asgi.py", "server.py", "app/main.py", "app/__init__.py"}
 	for _, name := range conventionalFiles {

@@ -17,12 +17,15 @@ const (
 
 // ignoreRules decide which files and directories are not watched.
 type ignoreRules struct {
+	// dir is the watched directory.
 	dir        string
 	repoPrefix string // path of dir relative to the repository root
 	gitMatcher *gitignore.Matcher
 }
 
-// newIgnoreRules loads the .gitignore files from the root of the enclosing repository down to dir.
+// newIgnoreRules loads the .gitignore files from the root of the enclosing repository down to the parent of
+// dir. Those of dir and its subdirectories are added by loadGitignore. Outside a repository, dir counts as
+// the root.
 func newIgnoreRules(dir string) *ignoreRules {
 	root := dir
 	for ancestor := dir; ; ancestor = filepath.Dir(ancestor) {
@@ -45,11 +48,11 @@ func newIgnoreRules(dir string) *ignoreRules {
 	return r
 }
 
-// loadGitignore adds the .gitignore of a directory, named relative to r.dir.
-func (r *ignoreRules) loadGitignore(name string) {
-	if repoRelativeDir := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); repoRelativeDir != "." {
-		// the root's file is already loaded
-		r.gitMatcher.AddFromFile(filepath.Join(r.dir, name, gitignoreFileName), repoRelativeDir)
+// loadGitignore adds the .gitignore of a directory, whose path is relative to r.dir.
+func (r *ignoreRules) loadGitignore(relativeDir string) {
+	if repoRelativeDir := filepath.ToSlash(filepath.Join(r.repoPrefix, relativeDir)); repoRelativeDir != "." {
+		// The condition skips the repository root, whose file gitignore.New has loaded.
+		r.gitMatcher.AddFromFile(filepath.Join(r.dir, relativeDir, gitignoreFileName), repoRelativeDir)
 	}
 }
 
@@ -63,15 +66,15 @@ var dependencyDirs = map[string]bool{
 	"site-packages":    true,
 }
 
-// isIgnored reports whether changes to a file or directory should be ignored.
-func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
-	base := filepath.Base(name)
+// isIgnored reports whether changes to a file or directory should be ignored. Its path is relative to r.dir.
+func (r *ignoreRules) isIgnored(relativePath string, isDir bool) bool {
+	base := filepath.Base(relativePath)
 	if isDir {
 		if dependencyDirs[base] || strings.HasPrefix(base, ".") { // dot directories belong to tools: .git, .venv, .next
 			return true
 		}
 		// pyvenv.cfg marks a Python virtual environment, whatever its name.
-		if _, err := os.Stat(filepath.Join(r.dir, name, "pyvenv.cfg")); err == nil {
+		if _, err := os.Stat(filepath.Join(r.dir, relativePath, "pyvenv.cfg")); err == nil {
 			return true
 		}
 	} else if editorTempFilePattern.MatchString(base) {
@@ -79,17 +82,18 @@ func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	} else if base == ".env" || strings.HasPrefix(base, ".env.") {
 		return false // usually in .gitignore, but edited by the user
 	}
-	return r.gitMatcher.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, name)), isDir)
+	return r.gitMatcher.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, relativePath)), isDir)
 }
 
-// editorTempFilePattern matches the temporary and backup files of editors and file managers.
+// editorTempFilePattern matches the temporary and backup files of editors and file managers. Vim creates a
+// file named 4913 to test whether a directory is writable.
 var editorTempFilePattern = regexp.MustCompile(
 	`^(?:\.#.*|#.*#|.*~|.*\.sw[a-z]|4913|.*___jb_(?:tmp|old)___|\.goutputstream-.*|\.DS_Store|Thumbs\.db|desktop\.ini|` +
 		`\.fuse_hidden.*|\.nfs.*|.*\.(?:tmp|temp|bak|orig|part|crdownload))$`,
 )
 
-// generatedFilePattern matches logs, databases and compiler output. Programs write these, so a change never calls
-// for a restart.
+// generatedFilePattern matches logs, databases and compiler output. Programs write these, so a change never
+// calls for restarting the watched application.
 var generatedFilePattern = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
 	`\.(?:pid|sock|py[co]|class|o|db|db3|sqlite|sqlite3|s3db|rdb|aof|ldb|mdb))$`)
 

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxProcessListAgeOnChange is the maximum age of the list of processes and open files when a change is
-	// classified.
+	// maxProcessListAgeOnChange is how old the list of the application's processes and their open files may
+	// be when writeMonitor is asked who changed a file.
 	maxProcessListAgeOnChange = 2 * time.Millisecond
-	// maxProcessListAgeOnSample is the maximum age of that list for periodic samples.
+	// maxProcessListAgeOnSample is the maximum age of that list for the periodic samples of the processes'
+	// write counters (/proc/PID/io).
 	maxProcessListAgeOnSample = time.Second
 	// timestampTolerance is how much earlier than a file's timestamp the write that changed it may appear in
 	// the counters.
@@ -23,19 +24,24 @@ const (
 	maxSamples = 50
 	// maxLogFiles limits the log files whose sizes are sampled.
 	maxLogFiles = 100
-	// outputFlushDelay gives the supervisor time to copy the application's output from a pipe into its log.
+	// outputFlushDelay gives the supervisor (the process that started the application) time to copy the
+	// application's output from a pipe into its log.
 	outputFlushDelay = 3 * time.Millisecond
-	// sampleAttempts limits the attempts to get a consistent sample.
-	sampleAttempts = 4
+	// maxResamples limits two retry loops: reading a sample again because the application wrote while it was
+	// being read, and sampling again after outputFlushDelay.
+	maxResamples = 4
 )
 
-// writeMonitor infers from /proc whether the application wrote a file.
+// writeMonitor infers from /proc whether the application that runs from the watched directory wrote a file.
+// Only changes by others, such as the user's editor, should restart the application.
 //
-// Linux does not tell an unprivileged watcher which process changed a file. It does count, per process, the bytes
-// passed to write and the page-cache bytes dirtied. A change is attributed to the application if those counters grew
-// at that moment by more than its logging explains.
+// Linux does not tell an unprivileged watcher which process changed a file. It does count, per process, the
+// bytes passed to write and the page-cache bytes dirtied. A change is attributed to the application if those
+// counters grew at that moment by more than its logging explains.
 type writeMonitor struct {
-	listPIDs       func() []int
+	// listPIDs returns the application's processes, not necessarily with their descendants.
+	listPIDs func() []int
+	// listOutputLogs returns the files that receive the application's stdout and stderr. It may be nil.
 	listOutputLogs func() []string
 	// fsCountsDirtyPages is true if the watched file system charges dirtied pages to the writing process.
 	fsCountsDirtyPages bool
@@ -112,7 +118,7 @@ func (w *writeMonitor) refreshProcesses(now time.Time, maxAge time.Duration) {
 func (w *writeMonitor) takeSample() sample {
 	files := slices.AppendSeq(slices.Collect(maps.Keys(w.openFiles)), maps.Keys(w.appLogFiles))
 	s := sample{counters: readIOCounters(w.pids)}
-	for range sampleAttempts {
+	for range maxResamples {
 		countersBefore := s.counters
 		s.fileSizes = fileSizes(files)
 		if w.listOutputLogs != nil {
@@ -127,13 +133,14 @@ func (w *writeMonitor) takeSample() sample {
 	return s
 }
 
-// takeSampleAfterOutputFlush is like takeSample, but waits briefly if some of what the application has
-// printed since before was taken may not have reached the supervisor's log yet. path is the changed file that
-// is being classified, or "" for a periodic sample.
-func (w *writeMonitor) takeSampleAfterOutputFlush(before sample, path string) sample {
+// takeSampleAfterOutputFlush is like takeSample, but allows for output that has not reached the supervisor's
+// log yet: it waits briefly and samples again if, compared with the baseline sample, that log has grown, but
+// by less than the application wrote. path is the changed file whose writer is sought, or "" for a periodic
+// sample.
+func (w *writeMonitor) takeSampleAfterOutputFlush(baseline sample, path string) sample {
 	s := w.takeSample()
-	for range sampleAttempts {
-		if a := activityBetween(before, s, path); a.bytesPrinted == 0 || a.bytesWritten <= a.bytesPrinted {
+	for range maxResamples {
+		if a := activityBetween(baseline, s, path); a.bytesPrinted == 0 || a.bytesWritten <= a.bytesPrinted {
 			break
 		}
 		time.Sleep(outputFlushDelay)
@@ -152,10 +159,13 @@ func fileSizes(paths []string) map[string]int64 {
 	return sizes
 }
 
-// evidenceFor returns the evidence about the writer of a file that has just changed. mayBeInDirtyPages means
-// that the write may have touched only pages that were already dirty, so that the application may be the
-// writer although its bytesDirtied counter did not grow.
-func (w *writeMonitor) evidenceFor(path string, now time.Time, mayBeInDirtyPages bool) writerEvidence {
+// evidenceFor returns the evidence about the writer of a file that has just changed. In the result,
+// hasEvidence only means that this platform can check, so it is always true here. appWroteJustBefore means
+// that the application may be the writer, and is also set where that cannot be ruled out.
+//
+// Normally the application is suspected only if its bytesDirtied counter grew. pagesMayAlreadyBeDirty waives
+// that requirement, because a write to pages that are already dirty is not counted.
+func (w *writeMonitor) evidenceFor(path string, now time.Time, pagesMayAlreadyBeDirty bool) writerEvidence {
 	w.refreshProcesses(now, maxProcessListAgeOnChange)
 	if w.openFiles[path] {
 		return writerEvidence{hasEvidence: true, openForWriting: true}
@@ -179,7 +189,7 @@ func (w *writeMonitor) evidenceFor(path string, now time.Time, mayBeInDirtyPages
 	}
 	before := w.sampleBefore(changedAt)
 	a := activityBetween(before, w.takeSampleAfterOutputFlush(before, path), path)
-	mustDirtyPages := w.fsCountsDirtyPages && !mayBeInDirtyPages
+	mustDirtyPages := w.fsCountsDirtyPages && !pagesMayAlreadyBeDirty
 	return writerEvidence{
 		hasEvidence:        true,
 		appWroteJustBefore: a.processExited || a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages),
@@ -197,7 +207,8 @@ func (w *writeMonitor) sampleBefore(changedAt time.Time) sample {
 	return before
 }
 
-// activity is what the application did between two samples.
+// activity is what the application did between two samples. "Other files" are those in sample.fileSizes,
+// except the changed file whose writer is sought.
 type activity struct {
 	processExited bool  // a process exited, and its last writes can no longer be read
 	bytesWritten  int64 // written to any descriptor, minus the growth of the application's other files

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRoot(t *testing.T) {
+func TestRootFollowsXDGStateHomeOrPlatformDefault(t *testing.T) {
 	t.Parallel()
 	defaultRoot := "/home/ann/.local/state/slimfaas"
 	if runtime.GOOS == "darwin" {
@@ -28,8 +28,9 @@ func TestRoot(t *testing.T) {
 	}
 }
 
-// A project that runs its own stack gets the same state directory by whichever symbolic link it is reached.
-func TestDedicatedIsKeyedByResolvedPath(t *testing.T) {
+// A project that runs its own stack (set of SlimFaas processes) gets the same state directory by whichever
+// symbolic link it is reached.
+func TestDedicatedStackDirIsKeyedByResolvedPath(t *testing.T) {
 	t.Parallel()
 	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(dir, link); err != nil {

@@ -14,8 +14,12 @@ import (
 )
 
 // reclaimNames frees the function names that a project asks for explicitly when `slimfaas up` adds it to the
-// stack, if other projects used them earlier. The result maps each name that cannot be freed to a message
-// that tells the user why, and what to do.
+// stack, if other projects used them earlier. Projects that share a stack (one set of SlimFaas processes)
+// need distinct function names, so a registry records which project owns each name, even while it is not
+// running.
+//
+// The result maps each name to "" if it is free, and otherwise to a message that tells the user why not, and
+// what to do.
 func (s *stack) reclaimNames(
 	ctx context.Context, request wire.LocalJoin, functions []manifest.Function,
 ) map[string]string {
@@ -26,8 +30,8 @@ func (s *stack) reclaimNames(
 	return conflictReasons
 }
 
-// reclaimName frees one function name for the project in request.Folder. It returns "" on success, and
-// otherwise the message for the user.
+// reclaimName frees one function name for the project whose directory is request.Folder. It returns "" on
+// success, and otherwise the message for the user.
 func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name string) (conflictReason string) {
 	conflicts, runningEntry := s.clients.conflictingNames(ctx, request.Folder, name)
 	if runningEntry != nil {
@@ -38,8 +42,8 @@ func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name st
 		if entry.Name == name && entry.ProjectDir == request.Folder {
 			continue // the async calls stored under that name belong to this project
 		}
-		// A stored async call must reach the application for which it was accepted. The name is therefore
-		// freed only if it certainly has no stored calls.
+		// Async calls wait in the queue under the function's name, and each must reach the application for
+		// which it was accepted. The name is therefore freed only if it certainly has no stored calls.
 		commands, err := s.commandsToDiscardCalls(ctx, entry.Name, request.Environ)
 		if err != nil {
 			return fmt.Sprintf("%s used the name %s, and its stored calls could not be listed (%v). "+
@@ -54,8 +58,9 @@ func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name st
 	return ""
 }
 
-// commandsToDiscardCalls returns the commands that delete the pending calls and dead letters of a function name.
-// The result is empty if there are none.
+// commandsToDiscardCalls returns the commands that delete the pending async calls and the dead letters (calls
+// that failed permanently) of a function name. The result is empty if there are none. It asks the
+// administration API of the edge (the proxy), with the API key from environ if there is one.
 func (s *stack) commandsToDiscardCalls(ctx context.Context, name string, environ []string) (string, error) {
 	select {
 	case <-ctx.Done():
@@ -83,10 +88,10 @@ func (s *stack) commandsToDiscardCalls(ctx context.Context, name string, environ
 	return strings.Join(commands, " and "), nil
 }
 
-// conflictingNames returns the registry entries that keep a project's function from having its declared name:
-// the entry of another project that owns the name, and a substitute name (such as "api-2") that the function
-// got earlier. runningEntry is a conflicting entry whose project is running, if any. If that project is
-// shutting down, conflictingNames waits for it.
+// conflictingNames returns the registry entries that keep a project's function from having the name declared
+// in its manifest: the entry of another project that owns the name, and a substitute name (such as "api-2")
+// that the function was assigned earlier. runningEntry is a conflicting entry whose project is running, if
+// any. If that project is shutting down, conflictingNames waits for it.
 func (c *clientSet) conflictingNames(
 	ctx context.Context, projectDir, name string,
 ) (conflicts []nameEntry, runningEntry *nameEntry) {

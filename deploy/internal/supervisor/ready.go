@@ -22,8 +22,9 @@ const (
 	edgeSyncTimeout = 10 * time.Second
 )
 
-// awaitReady calls Options.OnReady once the stack can serve calls: all edges and queue nodes and one scaler
-// are ready, and every edge knows the public functions.
+// awaitReady calls Options.OnReady once the stack can serve calls: all edges, all nodes of the queue (which
+// stores async calls) and one scaler (which starts and stops replicas) are ready, and every edge knows the
+// public functions.
 func (s *stack) awaitReady(ctx context.Context) {
 	startedAt := time.Now()
 	loggedAt, componentsReadySince := startedAt, time.Time{}
@@ -42,6 +43,7 @@ func (s *stack) awaitReady(ctx context.Context) {
 					s.opts.Log.Warn("ready, but some functions are not known to the edge yet",
 						"fn", strings.Join(unknownFunctions, ", "))
 				}
+				// From now on, a process that keeps failing is restarted instead of aborting the start.
 				s.startupMonitor.markReady()
 				if ctx.Err() == nil {
 					s.opts.Log.Info("ready", "after", time.Since(startedAt).Round(time.Millisecond))
@@ -66,7 +68,8 @@ func (s *stack) awaitReady(ctx context.Context) {
 	}
 }
 
-// unreadyComponents returns the components that are not ready. One ready scaler is enough.
+// unreadyComponents returns the SlimFaas processes that are not ready, according to the listener named
+// "admin" that each has for health checks and metrics. One ready scaler is enough.
 func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
 	var waitingFor []string
 	isReady := func(name string) bool {
@@ -91,8 +94,9 @@ func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []st
 }
 
 // functionsUnknownToEdges returns the functions that at least one edge does not know. Private functions are
-// skipped, because the edge may not treat the supervisor as an internal caller. It queries the internal
-// listener, because the public one may use a certificate that cannot be verified here.
+// skipped, because an edge lists them only to callers that it trusts as internal, and the supervisor may not
+// be one. It queries each edge's listener named "internal", because the public one may use a certificate that
+// cannot be verified here.
 func (s *stack) functionsUnknownToEdges(
 	ctx context.Context, client *http.Client, functions []manifest.Function,
 ) []string {

@@ -22,7 +22,8 @@ import (
 // The file keeps its name from earlier releases.
 const startupHistoryFile = "habits.json"
 
-// stateDir is a state directory that this process has locked.
+// stateDir is a state directory that this process has locked. It holds the data, logs and secrets of one
+// stack: a supervisor and the SlimFaas processes that it runs.
 type stateDir struct {
 	dir  string
 	lock *os.File // holds an exclusive flock until it is closed
@@ -32,8 +33,8 @@ func (s stateDir) path(parts ...string) string {
 	return filepath.Join(append([]string{s.dir}, parts...)...)
 }
 
-// isPaused reports whether a function is held at zero replicas by `slimfaas pause`, according to the file
-// that the scalers write.
+// isPaused reports whether a function is kept at zero replicas by `slimfaas pause`. The scalers (the
+// autoscaling processes) record that in a file in this directory, which package holds reads.
 func (s stateDir) isPaused(function string) bool {
 	return slices.Contains(holds.ReadPaused(s.dir), function)
 }
@@ -76,6 +77,8 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 func (s stateDir) unlock() { s.lock.Close() }
 
 // createDirs creates the subdirectories that the stack needs, and a .gitignore that excludes everything.
+// "runs" is for the results of job runs, and "queue-N" for one node of the queue, the replicated store of
+// async calls.
 func (s stateDir) createDirs(queueNodeCount int) error {
 	gitignorePath := s.path(".gitignore")
 	if _, err := os.Stat(gitignorePath); errors.Is(err, fs.ErrNotExist) {

@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// writePrometheusTargets writes the metrics addresses of the edge, queue and scaler processes to a file for
-// Prometheus' file_sd_configs.
+// writePrometheusTargets writes the metrics addresses of SlimFaas' own processes to a file for Prometheus'
+// file_sd_configs. assignedPorts is keyed by process name and then by listener name; the listener "admin"
+// serves the metrics.
 func (s stateDir) writePrometheusTargets(assignedPorts ports.Assignments) error {
 	type target struct {
 		Targets []string          `json:"targets"`

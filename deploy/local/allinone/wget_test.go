@@ -10,6 +10,7 @@ import (
 	"testing"
 )
 
+// wget is this program's own minimal implementation of the command, for the health checks in Compose files.
 func TestWgetSupportsHealthCheckUsage(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {

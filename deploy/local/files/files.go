@@ -12,5 +12,6 @@ import (
 // Handler serves the files in folder. The folder may be removed and recreated meanwhile, as builds do.
 func Handler(folder string) http.Handler { return files.Handler(folder) }
 
-// New returns the command. Entries of environ have the form NAME=value.
+// New returns the `files` command, to be added to a root command. environ is the process environment, with
+// entries of the form NAME=value.
 func New(environ []string) *cobra.Command { return files.New(environ) }

@@ -30,19 +30,22 @@ func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 		return stackLocation{}, err
 	}
 	settings := *m
-	// Keep only the stack's settings. The session adds the project's own parts when it joins.
+	// Keep only the stack's settings, without the manifest's diagnostics (Warnings and Broken). `slimfaas up`
+	// adds the project's functions, jobs and helper processes later, when it connects to the stack.
 	settings.Functions, settings.Jobs, settings.Processes, settings.Warnings, settings.Broken = nil, nil, nil, nil, nil
 	location := stackLocation{stateDir: statedir.DedicatedStackDir(stateRoot, m.Dir), stackSettings: &settings}
-	projectStateDir := m.State.Directory
+	// ownStateDir is the directory that the manifest names, or else where other ways of running the project
+	// leave their state. m.State.Directory has a default value even if the manifest does not set it.
+	ownStateDir := m.State.Directory
 	if !m.Says.State {
-		projectStateDir = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` keeps its state
-		if !isDir(projectStateDir) {
-			projectStateDir = m.State.Directory // where `slimfaas local up` keeps its state
+		ownStateDir = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` keeps its state
+		if !isDir(ownStateDir) {
+			ownStateDir = m.State.Directory // where `slimfaas local up` keeps its state
 		}
 	}
 	switch {
-	case m.Says.State || isDir(projectStateDir):
-		location.stateDir = projectStateDir
+	case m.Says.State || isDir(ownStateDir):
+		location.stateDir = ownStateDir
 	case !m.Says.Stack:
 		location.stateDir, location.isShared = statedir.SharedStackDir(stateRoot), true
 		settings.Name = "slimfaas"
@@ -58,7 +61,8 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// countQueueNodes returns how many queue nodes have data in a state directory, or 1 if none has.
+// countQueueNodes returns how many nodes of the queue (the replicated store of async calls) have data in a
+// state directory, or 1 if none has.
 func countQueueNodes(stateDir string) (int, error) {
 	dataFiles, err := filepath.Glob(filepath.Join(stateDir, "queue-[0-9]*", "*"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -18,9 +18,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// NewSupervisor returns the hidden command that runs a stack in the background for `slimfaas up`. Its
-// arguments are the state directory and the stack's settings as JSON.
-func NewSupervisor(environ []string) *cobra.Command {
+// NewSuperviseCommand returns the hidden command that `slimfaas up` starts in the background to run a stack:
+// the SlimFaas processes, to which each `slimfaas up` then adds its project as a client. Its arguments are
+// the state directory and the stack's settings as JSON.
+func NewSupervisor /*→NewSuperviseCommand*/ (environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this",
 		Hidden: true,

@@ -8,8 +8,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// processTable holds the latest state that the supervisor has reported for this project's functions (its
-// workloads) and processes (its components). It is safe for concurrent use.
+// processTable holds the latest state that the supervisor (the background process that runs the project) has
+// reported for the functions and the helper processes in the project's manifest. The supervisor reports a
+// function as a wire.LocalWorkload, with the requested number of replicas in Wanted, and a helper process as
+// a wire.LocalComponent, with processPrefix before its name. It is safe for concurrent use.
 type processTable struct {
 	mu           sync.Mutex
 	functions    map[string]*wire.LocalWorkload
@@ -33,7 +35,8 @@ func (t *processTable) updateProcess(c *wire.LocalComponent) {
 }
 
 // shouldBeRunning reports whether the function or process that a restart request names is meant to be
-// running. A sleeping function is not; one that waits to be restarted after a crash is.
+// running. A helper process always is. A function that is scaled to zero is not; one that waits to be
+// restarted after a crash is.
 func (t *processTable) shouldBeRunning(target wire.LocalRestart) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,5 +1,6 @@
 // Package validate checks Kubernetes objects, Compose files and Helm values before they are deployed. It
-// reports the problems with their SlimFaas annotations that `slimfaas explain` would show at run time.
+// reports the problems with their SlimFaas annotations that `slimfaas explain` would show at run time. The
+// annotations declare a workload to be a function (a service that SlimFaas scales) or a job.
 package validate
 
 import (
@@ -45,7 +46,9 @@ type Report struct {
 	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
 	// its pod template.
 	missingFunctionWarnings []Finding
-	// functionWorkloads and services are collected for ServiceBypassWarnings.
+	// functionWorkloads and services are the file's Kubernetes workloads that are functions, and its
+	// Services. ServiceBypassWarnings uses them to find a Service that sends requests to a function's pods
+	// directly, bypassing SlimFaas.
 	functionWorkloads []workload
 	services          []service
 }
@@ -72,12 +75,14 @@ func CheckFile(content []byte) (*Report, error) {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
+			// Passing r itself checks the functions against the Services of the same file.
 			r.Findings = append(r.Findings, r.ServiceBypassWarnings(r)...)
 			if !hasContent {
 				r.Findings = append(r.Findings, Finding{Line: 1, Name: "the file", Text: "it is empty"})
 			}
 			return r, nil
 		case err != nil:
+			// Prefer a plain explanation of a common mistake, such as a tab, to the parser's error.
 			if line, reason := typed.DiagnoseYAML(string(content)); reason != "" {
 				return nil, fmt.Errorf("line %d %s", line, reason)
 			}
@@ -116,7 +121,8 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// checkNestedAnnotations checks all annotations and labels below n. name is the name of the enclosing object.
+// checkNestedAnnotations checks all annotations and labels below n. name is the name of the enclosing object,
+// or "" if there is none, in which case findings use the placeholder name "function".
 func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -176,6 +182,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	}
 	if job.IsJob(annotations) {
 		r.JobCount++
+		// Only the errors matter here, so the annotations are applied to an empty configuration.
 		_, errs := job.Configuration{}.WithAnnotations(annotations)
 		for _, configErr := range errs {
 			addFindings(true, configErr.Error())
@@ -187,6 +194,8 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 		r.FunctionCount++
 		r.functionNames[name] = true
 	} else {
+		// DiagnoseFunctionAnnotation explains an invalid value or a wrongly capitalized key, and otherwise
+		// returns "".
 		reason := cmp.Or(function.DiagnoseFunctionAnnotation(annotations), function.AnnotationFunction+`: "true" is missing`)
 		if text, isSet := annotations[function.AnnotationFunction]; isSet &&
 			function.DiagnoseFunctionAnnotation(annotations) == "" {

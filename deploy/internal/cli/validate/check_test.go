@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-func TestFindings(t *testing.T) {
+func TestCheckFileReportsFindingsForEachFileKind(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		text                 string
-		wantFunctionsAndJobs string
-		wantFindings         []string // a substring of each expected finding
+	for wantFileKind, c := range map[string]struct {
+		text string
+		// wantCounts is the number of functions and the number of jobs, separated by a space.
+		wantCounts   string
+		wantFindings []string // a substring of each expected finding
 	}{
 		"objects of Kubernetes": {`
 apiVersion: apps/v1
@@ -66,8 +67,8 @@ global: {x: 1}
 		}},
 	} {
 		r, err := CheckFile([]byte(c.text))
-		if err != nil || r.FileKind != name || fmt.Sprint(r.FunctionCount, r.JobCount) != c.wantFunctionsAndJobs {
-			t.Errorf("%s: %+v, %v", name, r, err)
+		if err != nil || r.FileKind != wantFileKind || fmt.Sprint(r.FunctionCount, r.JobCount) != c.wantCounts {
+			t.Errorf("%s: %+v, %v", wantFileKind, r, err)
 			continue
 		}
 		var got []string
@@ -76,11 +77,11 @@ global: {x: 1}
 		}
 		for _, want := range c.wantFindings {
 			if !strings.Contains(strings.Join(got, "\n"), want) {
-				t.Errorf("%s: no finding contains %q:\n%s", name, want, strings.Join(got, "\n"))
+				t.Errorf("%s: no finding contains %q:\n%s", wantFileKind, want, strings.Join(got, "\n"))
 			}
 		}
 		if len(got) != len(c.wantFindings) {
-			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(got), len(c.wantFindings), strings.Join(got, "\n"))
+			t.Errorf("%s: %d findings, expected %d:\n%s", wantFileKind, len(got), len(c.wantFindings), strings.Join(got, "\n"))
 		}
 	}
 	if _, err := CheckFile([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {

@@ -17,14 +17,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// StartupHistory is a cache of the port and the health check that were discovered when each function last
-// started. It is stored in a file, so that later starts can skip the discovery. A nil StartupHistory
-// remembers nothing.
+// StartupHistory is a cache of what was discovered when each function last started: whether it ignores $PORT
+// and binds a port of its own, and whether it serves the path of its HTTP health check. It is stored in a
+// file, so that later starts can skip the discovery. A nil StartupHistory remembers nothing.
 type StartupHistory struct {
 	path string
 	log  *slog.Logger
 
-	mu      sync.Mutex // guards entries
+	mu      sync.Mutex // guards entries, which is keyed by cacheKey
 	entries map[string]startupRecord
 }
 

@@ -68,7 +68,9 @@ func testMain(m *testing.M) int {
 	return code
 }
 
-// fleetFixture is a fleet with one function, and a watch that records the function's states.
+// fleetFixture is a Fleet (which runs the replicas of functions as local processes) with one function, and a
+// watch that records the function's states. In a state, Wanted is the requested number of replicas, and
+// Revision identifies the last change of that number.
 type fleetFixture struct {
 	t            *testing.T
 	fleet        *Fleet
@@ -78,7 +80,8 @@ type fleetFixture struct {
 	stateHistory []wire.LocalWorkload
 }
 
-// newFixture starts a fleet with one function that runs the demo program. configure may be nil.
+// newFixture starts a fleet with one function that runs the demo program. By default the function has no
+// replicas, and waking it starts two (ReplicasAtStart). configure may be nil.
 func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fleetFixture {
 	t.Helper()
 	f := manifest.Function{
@@ -96,6 +99,7 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 	}
 	fixture := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), functionName: f.Name}
 	fixture.watcher = fixture.fleet.Watch()
+	// First holds the events of the initial state; later ones arrive on Next.
 	for _, line := range fixture.watcher.First {
 		fixture.applyEvent(line)
 	}
@@ -150,6 +154,9 @@ func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 	}
 }
 
+// scale requests n replicas, as a scaler (the autoscaling process) would. epoch is the scaler's leadership
+// term: the fleet rejects one that is lower than the highest it has seen. When scaling down, replicasToStop
+// go first.
 func (f *fleetFixture) scale(n int, epoch uint64, replicasToStop ...string) {
 	f.t.Helper()
 	_, workloads := f.fleet.Status()
@@ -161,7 +168,7 @@ func (f *fleetFixture) scale(n int, epoch uint64, replicasToStop ...string) {
 	}
 }
 
-func TestScaleStopsVictimsThenHighestAndReusesLowestIndex(t *testing.T) {
+func TestScaleStopsNamedReplicasThenHighestAndReusesLowestIndex(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t, nil)
 	fixture.scale(3, 1)
@@ -182,7 +189,8 @@ func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	fixture := newFixture(t, nil)
 	fixture.scale(1, 1)
 	fixture.waitFor("ready", exactlyReady("0"))
-	// An open request keeps the stopping process alive.
+	// An open request keeps the stopping process alive. With early=1, the demo program sends the response
+	// header before it waits, so Get returns while the request is still running.
 	res, err := testkit.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1500&early=1", fixture.state.Replicas[0].Port))
 	if err != nil {
 		t.Fatal(err)
@@ -406,20 +414,21 @@ func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 
 func TestGrandchildrenDieWithTheirReplica(t *testing.T) {
 	t.Parallel()
-	uniqueSuffix := fmt.Sprint(time.Now().UnixNano())
-	// Start two grandchildren: one in the replica's process group, and one that leaves it with setsid.
-	script := "sleep 7" + uniqueSuffix[8:] + " & setsid sleep 8" + uniqueSuffix[8:] + " & exec " + demoExecutable
+	timestamp := fmt.Sprint(time.Now().UnixNano())
+	// Start two grandchildren: one in the replica's process group, and one that leaves it with setsid. Their
+	// sleep durations end with the last digits of the timestamp, by which countSleeps recognizes them.
+	script := "sleep 7" + timestamp[8:] + " & setsid sleep 8" + timestamp[8:] + " & exec " + demoExecutable
 	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", script}
 	})
 	fixture.waitFor("ready", exactlyReady("0"))
-	if n := countSleeps(uniqueSuffix[8:]); n != 2 {
+	if n := countSleeps(timestamp[8:]); n != 2 {
 		t.Fatalf("%d grandchildren run, want 2", n)
 	}
 	fixture.scale(0, 1)
 	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 	testkit.Eventually(t, 5*time.Second, "the grandchildren have exited", func() bool {
-		return countSleeps(uniqueSuffix[8:]) == 0
+		return countSleeps(timestamp[8:]) == 0
 	})
 }
 
@@ -447,6 +456,7 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 	name := fixture.state.Replicas[0].Name
 	fixture.scale(0, 1)
 	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	// The demo program prints "told to end" when it receives the signal.
 	var log []byte
 	testkit.Eventually(t, 10*time.Second, "its last line is copied into its log", func() (copied bool) {
 		log, _ = os.ReadFile(filepath.Join(testDir, "logs", name+".log"))
@@ -458,6 +468,8 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 	}
 }
 
+// A function with a debugUrl is run by the user, typically in a debugger. The fleet starts no process for it,
+// reports that URL as its only replica, and marks the replica count as Fixed.
 func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
@@ -502,7 +514,7 @@ func TestRevisionIsMonotonicAndUnchangedByNoOpScale(t *testing.T) {
 
 // A container engine may listen on a function's assigned port on its behalf. The socket of another function
 // must not be mistaken for such a port forwarder.
-func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
+func TestPortForwarderIsAcceptedUnlessItIsAnotherFunction(t *testing.T) {
 	t.Parallel()
 	startNonListening := func() (*fleetFixture, string) { // also returns the assigned port
 		file := filepath.Join(t.TempDir(), "port")
@@ -518,7 +530,7 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 		})
 		return fixture, strings.TrimSpace(string(port))
 	}
-	proxied, port := startNonListening()
+	forwarded, port := startNonListening()
 	engine, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		t.Fatal(err)
@@ -532,7 +544,7 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	if replica := portTaker.state.Replicas[0]; fmt.Sprint(replica.Port) != port || replica.PortReason == "" {
 		t.Errorf("it is called at %+v, and listens on %s", replica, port)
 	}
-	proxied.waitFor("ready through the proxy socket", exactlyReady("0"))
+	forwarded.waitFor("ready through the proxy socket", exactlyReady("0"))
 	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && w.Replicas[0].Detail != ""
 	})

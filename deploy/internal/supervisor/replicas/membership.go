@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// removalDrainTimeout is how long the calls of a removed function may take to finish, the same as when the
-	// stack stops.
+	// removalDrainTimeout is how long the calls of a removed function may take to finish, the same as when
+	// all of SlimFaas shuts down.
 	removalDrainTimeout = 8 * time.Second
 	// drainPollInterval is the pause between checks for open connections.
 	drainPollInterval = 25 * time.Millisecond
 )
 
-// Add adds functions to a running fleet, either all of them or none.
+// Add adds functions to a running fleet (the set of functions whose replicas run as local processes), either
+// all of them or none.
 func (f *Fleet) Add(functions []manifest.Function) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -36,9 +37,9 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 	return nil
 }
 
-// Remove removes functions and returns when their processes have exited. It unpublishes them, calls
-// waitUnpublished to wait until the edges have noticed, lets running calls finish, and then stops the
-// processes.
+// Remove removes functions and returns when their processes have exited. It announces the removal, calls
+// waitUnpublished to wait until the edges (the proxies) have stopped routing to the functions, lets running
+// calls finish, and then stops the processes, each function before those that it depends on.
 func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	var removed []*workload
 	f.mu.Lock()
@@ -65,7 +66,8 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	})
 }
 
-// unpublish tells the scalers that a function no longer exists. Its processes keep running. f.mu must be
+// unpublish tells the scalers (the autoscalers, which inform the edges) that a function no longer exists. Its
+// processes keep running, and it stays in removedWorkloads so that Status still lists them. f.mu must be
 // held.
 func (f *Fleet) unpublish(w *workload) {
 	w.removed = true
