@@ -6,7 +6,9 @@ import (
 	"testing"
 )
 
-// TestServiceSettings checks the settings of the systemd unit whose defaults would harm functions.
+// TestServiceSettings checks that the packaged systemd unit overrides those defaults of systemd that would
+// harm the user's functions, which run as child processes of the service. It also checks that the unit and
+// the packaged manifest name the same state directory.
 func TestServiceSettings(t *testing.T) {
 	unit, err := os.ReadFile("package/slimfaas.service")
 	if err != nil {
@@ -22,15 +24,15 @@ func TestServiceSettings(t *testing.T) {
 	if settings["OOMPolicy"] != "continue" {
 		t.Errorf("OOMPolicy is %q: one function that runs out of memory would stop all others", settings["OOMPolicy"])
 	}
-	state := "/var/lib/" + settings["StateDirectory"]
-	if settings["Environment"] != "HOME="+state {
-		t.Errorf("Environment is %q, but only %s can be a writable home", settings["Environment"], state)
+	stateDir := "/var/lib/" + settings["StateDirectory"]
+	if settings["Environment"] != "HOME="+stateDir {
+		t.Errorf("Environment is %q, but only %s can be a writable home", settings["Environment"], stateDir)
 	}
 	manifest, err := os.ReadFile("package/slimfaas.local.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if flag := "--state " + state; !strings.Contains(settings["ExecStart"], flag) ||
+	if flag := "--state " + stateDir; !strings.Contains(settings["ExecStart"], flag) ||
 		!strings.Contains(string(manifest), flag) {
 		t.Errorf("the unit and the comments of the manifest must both name %s", flag)
 	}

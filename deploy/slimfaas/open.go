@@ -14,9 +14,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// openCommand returns the command that opens the dashboard in a browser. It always prints the URL, because
-// the browser may open on another screen, or not at all. With a Kubernetes namespace, the command then blocks
-// until Ctrl-C to keep the kubectl tunnel open.
+// openCommand returns the command that opens the dashboard (the "live page") of the edge, SlimFaas's reverse
+// proxy, in a browser. It always prints the URL, because the browser may open on another screen, or not at
+// all. If the edge is in a Kubernetes namespace, it is reached through `kubectl port-forward`, and the
+// command then blocks until Ctrl-C to keep that tunnel open.
 func (connector *edgeConnector) openCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open the live page in your browser", GroupID: cli.HelpGroupSystem,
@@ -27,6 +28,7 @@ func (connector *edgeConnector) openCommand() *cobra.Command {
 				return err
 			}
 			defer edge.Close()
+			// List the functions only to check that the edge responds.
 			if _, err := edge.Functions(c.Context()); err != nil {
 				return err
 			}
@@ -51,7 +53,8 @@ func (connector *edgeConnector) openCommand() *cobra.Command {
 }
 
 // resolveDashboardURL returns the URL to which the edge redirects a browser from address, or address itself
-// if there is no such redirect.
+// if there is no such redirect. The dashboard may have a port of its own, so only a redirect to the root of
+// the same host is accepted.
 func resolveDashboardURL(ctx context.Context, address string) string {
 	ctx, cancel := context.WithTimeout(ctx, portProbeTimeout)
 	defer cancel()

@@ -1,4 +1,5 @@
 package main
 
-// mainByProgramName is empty, because no local stack runs on Windows.
+// mainByProgramName maps the name under which this executable is started (edge, queue or scaler) to the main
+// function of that server. It is empty on Windows, where the CLI cannot run those servers locally.
 var mainByProgramName map[string]func()

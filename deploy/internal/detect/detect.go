@@ -1,6 +1,6 @@
-// Package detect determines how the application in a project directory is started, and generates a local
-// manifest for it. Each supported ecosystem has a detector, which inspects files such as package.json or
-// manage.py.
+// Package detect determines how the application in a project directory is started, and generates a manifest
+// for it: the slimfaas.local.yaml that tells SlimFaas what to run on this machine. Each supported ecosystem
+// has a detector, which inspects files such as package.json or manage.py.
 package detect
 
 import (
@@ -26,14 +26,15 @@ type startCommand struct {
 	shellLine    string   // a shell command, used instead of argv
 	detectedFrom string   // the files that led to this command, shown to the user
 	environment  map[string]string
-	envFile      string
+	// envFile names a file of further variables, such as ".env". It is empty if there is none.
+	envFile string
 }
 
 // appPlan is everything that a project runs.
 type appPlan struct {
 	webCommand     *startCommand
 	processes      []procfileEntry // long-running processes besides the web server
-	releaseCommand string          // the Procfile's `release` entry, which becomes a job
+	releaseCommand string          // the Procfile's `release` entry, which becomes a one-off job
 	envFile        string          // the env file of processes and releaseCommand
 }
 

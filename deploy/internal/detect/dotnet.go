@@ -16,6 +16,7 @@ var (
 // detectDotnet returns the command that runs the directory's .NET project, or the only web project of a
 // solution.
 func detectDotnet(pr project) (*startCommand, error) {
+	// The pattern matches .csproj, .fsproj and .vbproj: C#, F# and Visual Basic.
 	rootProjects := pr.glob("*.[cfv][sb]proj")
 	webProjects := pr.filterByContent(rootProjects, webSDKPattern)
 	if len(webProjects) == 0 && len(rootProjects) == 1 && exeOutputPattern.MatchString(pr.readFile(rootProjects[0])) {
@@ -31,8 +32,9 @@ func detectDotnet(pr project) (*startCommand, error) {
 	case 0:
 		return nil, nil
 	case 1:
-		// The port is passed with --urls, because the applicationUrl of the launch profile would override
-		// ASPNETCORE_URLS. The profile is still used, since it selects the Development environment.
+		// SlimFaas replaces {port} with the port that it assigns. The port is passed with --urls, because the
+		// applicationUrl of the launch profile (launchSettings.json) would override ASPNETCORE_URLS, which
+		// SlimFaas also sets. The profile is still used, since it selects the Development environment.
 		return &startCommand{
 			argv:         []string{"dotnet", "run", "--project", webProjects[0], "--", "--urls", "http://127.0.0.1:{port}"},
 			detectedFrom: webProjects[0] + ", ASP.NET Core",

@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// supportedFiles lists the files that detection looks for, as they are described in notFoundError's message.
-var supportedFiles = []string{
+// supportedFileDescriptions lists the files that detection looks for, as they are described in notFoundError's message.
+var supportedFileDescriptions = []string{
 	"slimfaas.local.yaml",
 	"Procfile (with `web:`)",
 	"package.json (with a script `start` or `dev`)",
@@ -35,10 +35,10 @@ var supportedFiles = []string{
 // notFoundError explains what to do in a project where no application was detected.
 func (pr project) notFoundError() error {
 	var advice []string
-	if packages := pr.runnableWorkspaceDirs(); len(packages) > 0 {
+	if packageDirs := pr.runnableWorkspaceDirs(); len(packageDirs) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
-				"Run `slimfaas up` in the folder of a package: %s", joinTruncated(packages)))
+				"Run `slimfaas up` in the folder of a package: %s", joinTruncated(packageDirs)))
 	}
 	if pr.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
@@ -61,7 +61,7 @@ func (pr project) notFoundError() error {
 	}
 	if len(advice) == 0 {
 		advice = []string{
-			"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFiles, ", "),
+			"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFileDescriptions, ", "),
 		}
 	}
 	return errors.New("nothing in " + pr.dir + " says how a web application starts. " + strings.Join(advice, ". "))

@@ -1,4 +1,5 @@
-// Package lookpath finds the executable that a manifest's command names, and explains why if it cannot.
+// Package lookpath finds the executable of a command in the user's manifest (slimfaas.local.yaml), and
+// explains why if it cannot.
 package lookpath
 
 import (
@@ -34,18 +35,19 @@ func FindExecutable(argv []string, dir string, env []string) (string, error) {
 			return fullPath, nil
 		}
 	}
-	if self := findOwnExecutable(); program == cliName && self != "" {
+	if self := findSlimfaasExecutable(); program == cliName && self != "" {
 		return self, nil
 	}
 	return "", fmt.Errorf("%s is not in PATH", program)
 }
 
-// cliName is the name of SlimFaas' own executable, which generated manifests run as `slimfaas files`.
+// cliName is the name of SlimFaas' own executable. It must be found even if it is not in PATH, because the
+// manifest generated for a static site runs `slimfaas files`, the built-in file server.
 const cliName = "slimfaas"
 
-// findOwnExecutable returns the slimfaas executable for when it is not in PATH: the one beside the running
+// findSlimfaasExecutable returns the slimfaas executable for when it is not in PATH: the one beside the running
 // program, or the running program itself. It returns "" if there is none.
-func findOwnExecutable() string {
+func findSlimfaasExecutable() string {
 	self, err := os.Executable()
 	if err != nil {
 		return ""

@@ -14,9 +14,10 @@ import (
 // lines that each double the previous value would take gigabytes.
 const maxExpandedBytes = 128 << 10
 
-// LoadEnvFiles adds the variables of env files to v by the rules of Compose: a later file takes precedence
-// over an earlier one, and the variables already in v over both. shadowedNames lists the names for which v
-// hides a different value. An error names the line, never its content.
+// LoadEnvFiles adds the variables of env files to v by the rules of Docker Compose: a later file takes
+// precedence over an earlier one, and the variables already in v over both. shadowedNames lists the variables
+// of the files that were ignored because v already had a different value. An error gives the line number,
+// never the line's content, which may be a secret.
 func (v Variables) LoadEnvFiles(paths []string) (shadowedNames []string, err error) {
 	fromFiles := Variables{}
 	for _, path := range paths {
@@ -28,8 +29,8 @@ func (v Variables) LoadEnvFiles(paths []string) (shadowedNames []string, err err
 		if len(invalidLines) > 0 {
 			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalidLines[0].lineNumber, invalidLines[0].err)
 		}
-		// Expand, which substitutes {port} and {replica}, never sees these variables, so remove the escapes
-		// that protect those placeholders from it.
+		// parseEnvFile escapes {port} and {replica} in single-quoted values, to protect them from Expand,
+		// which substitutes those placeholders. Expand never sees these variables, so remove the escapes.
 		maps.Copy(fromFiles, unescapePlaceholders(values))
 	}
 	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
@@ -59,6 +60,7 @@ type invalidLine struct {
 func parseEnvFile(content string, overrides, defaults Variables) (Variables, []invalidLine) {
 	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
 	var invalidLines []invalidLine
+	// Convert the hand-written file to UTF-8 with LF line endings.
 	text := typed.NormalizeFile(content)
 	for line := 1; text != ""; {
 		rest, err := p.parseLine(text)
@@ -108,8 +110,8 @@ func (p *envParser) parseLine(text string) (rest string, err error) {
 	return rest, err
 }
 
-// cutEnvValue splits the text after an equals sign into the value, without its quotes, and the lines that follow it.
-// quote is 0 for an unquoted value.
+// cutEnvValue splits the text after an equals sign into the value and the lines that follow it. raw is the
+// value without its quotes, with escapes and references not yet expanded. quote is 0 for an unquoted value.
 func cutEnvValue(text string) (raw string, quote byte, rest string, err error) {
 	quoted := strings.TrimLeft(text, " \t")
 	if quoted == "" || quoted[0] != '"' && quoted[0] != '\'' {

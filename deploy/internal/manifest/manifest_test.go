@@ -14,7 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// readManifestTexts writes each text to a file in one directory, and reads the files as one manifest.
+// readManifestTexts writes the texts to a.yaml, b.yaml and so on in one directory, and reads the files as one
+// manifest. vars holds the values for ${NAME} references, and may be nil.
 func readManifestTexts(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
 	t.Helper()
 	dir := t.TempDir()
@@ -49,6 +50,7 @@ func TestDefaults(t *testing.T) {
 		t.Errorf("state %+v", m.State)
 	}
 	f := m.Functions[0]
+	// By default there is no shutdown hook path, and SIGKILL follows SIGTERM after 5 s.
 	if !reflect.DeepEqual(f.Health, function.DefaultHealth()) || f.Shutdown != (Shutdown{"", 5 * time.Second}) {
 		t.Errorf("health %+v, shutdown %+v", f.Health, f.Shutdown)
 	}
@@ -66,6 +68,7 @@ func TestReadHealthCheck(t *testing.T) {
 		"health: {successThreshold: 3, periodSeconds: 2}": {
 			Path: "/health", SuccessThreshold: 3, Period: 2 * time.Second,
 		},
+		// A check without a Path only opens a TCP connection.
 		"health: {tcp: true}":   {},
 		"health: {tcp: 36390}":  {Port: 36390},
 		"health: {none: true}":  {None: true},
@@ -158,6 +161,8 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 		{"log level", "cluster: {nodeLogLevel: loud}\n", "nodeLogLevel: must be one of"},
 		{"invalid state mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
 		{"port out of range", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
+		// The entry port, 30021 by default, is where the first edge (reverse proxy), edge-0, accepts calls.
+		// "Live page" is the message's term for the dashboard.
 		{"dashboard on the entry port", "cluster: {pagePort: 30021}\n", "the live page of edge-0 is already that of edge-0"},
 		{"port of last edge exceeds 65535", "cluster: {entrypointPort: 65535, edges: 2}\n",
 			"port 65536 for edge-1 is above 65535"},
@@ -273,6 +278,7 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "***") {
 		t.Errorf("the error does not mask the variables: %v", err)
 	}
+	// The first file has the key `annotations` twice.
 	m, err = readManifestTexts(t, vars, minimalManifest+"    annotations: null\n",
 		"functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err == nil {
@@ -280,6 +286,7 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	}
 	m, err = readManifestTexts(t, vars, minimalManifest,
 		"functions: {hello: {annotations: {SlimFaas/ReplicasMin: \"${BAD}\"}}}")
+	// Broken lists invalid annotations and job settings, which do not make Read fail.
 	if err != nil || len(m.Broken) != 1 || strings.Contains(m.Broken[0].String(), "hunter") {
 		t.Errorf("an invalid annotation was reported as %v, %v", m.Broken, err)
 	}
@@ -370,15 +377,16 @@ functions:
 	if err != nil || len(m.Functions) != 2 || m.Functions[1].Command[0] != "run" {
 		t.Errorf("got %+v, %v", m, err)
 	}
+	// An alias bomb is a small document whose nested YAML aliases expand exponentially.
 	bomb := "functions:\n  f: {command: &l0 [" + strings.Repeat("x,", 50) + "x]}\n"
 	bomb += "jobs:\n"
 	for i := range 5 {
-		name, before := string(rune('a'+i)), string(rune('a'+i-1))
+		name, previousName := string(rune('a'+i)), string(rune('a'+i-1))
 		if i == 0 {
 			bomb += "  a: &a {environment: {k: v}}\n"
 			continue
 		}
-		bomb += "  " + name + ": &" + name + " {environment: {" + strings.Repeat("q: *"+before+",", 60) + "}}\n"
+		bomb += "  " + name + ": &" + name + " {environment: {" + strings.Repeat("q: *"+previousName+",", 60) + "}}\n"
 	}
 	if _, err := readManifestTexts(t, nil, bomb); err == nil {
 		t.Error("a bomb passed")
@@ -404,6 +412,7 @@ Processes: {api: {Command: [x], Port: AUTO, RestartPolicy: OnFailure}}
 	if p := m.Processes[0]; !p.AutoPort || p.Restart != RestartOnFailure {
 		t.Errorf("process %+v", p)
 	}
+	// nodeHttpPortBase is accepted, but with a warning.
 	if len(m.Warnings) != 1 || !strings.Contains(m.Warnings[0].String(), "nodeHttpPortBase") {
 		t.Errorf("warnings %v", m.Warnings)
 	}
@@ -414,6 +423,7 @@ func TestExpandPlaceholders(t *testing.T) {
 	if got := Expand("a-{port}-{replica}-{other}", 5000, 2); got != "a-5000-2-{other}" {
 		t.Errorf("got %s", got)
 	}
+	// Port 0 leaves the placeholder as it is.
 	if got := Expand("{port}", 0, 0); got != "{port}" {
 		t.Errorf("got %s", got)
 	}

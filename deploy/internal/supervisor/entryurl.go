@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// tlsCertFileEnvVar names the setting that makes the public listeners of the edges (the proxies) accept only
-// TLS.
+// tlsCertFileEnvVar names the environment variable with the certificate file of the edges (the reverse
+// proxies). If it is set, their public listeners accept only TLS.
 const tlsCertFileEnvVar = "EDGE_TLS_CERT_FILE"
 
 // entryURL returns the public URL of the first edge, which is shown to the user and passed to functions as

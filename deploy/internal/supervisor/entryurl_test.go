@@ -29,16 +29,17 @@ func TestEntryURL(t *testing.T) {
 		}
 		return path
 	}
-	for name, test := range map[string]struct{ certificate, want string }{
-		"no certificate":              {"", "http://127.0.0.1:30021"},
-		"valid for 127.0.0.1":         {writeCertificate("localhost", net.IPv4(127, 0, 0, 1)), "https://127.0.0.1:30021"},
-		"valid only for localhost":    {writeCertificate("localhost"), "https://localhost:30021"},
-		"valid for another host":      {writeCertificate("faas.example.com"), "https://127.0.0.1:30021"},
-		"a file that cannot be read":  {"/nowhere/tls.crt", "https://127.0.0.1:30021"},
+	for name, test := range map[string]struct{ certificateFile, want string }{
+		"no certificate":             {"", "http://127.0.0.1:30021"},
+		"valid for 127.0.0.1":        {writeCertificate("localhost", net.IPv4(127, 0, 0, 1)), "https://127.0.0.1:30021"},
+		"valid only for localhost":   {writeCertificate("localhost"), "https://localhost:30021"},
+		"valid for another host":     {writeCertificate("faas.example.com"), "https://127.0.0.1:30021"},
+		"a file that cannot be read": {"/nowhere/tls.crt", "https://127.0.0.1:30021"},
+		// os.Args[0], the test binary, serves as a readable file that is not PEM.
 		"a file without certificates": {os.Args[0], "https://127.0.0.1:30021"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := entryURL(30021, test.certificate); got != test.want {
+			if got := entryURL(30021, test.certificateFile); got != test.want {
 				t.Errorf("entry %s, want %s", got, test.want)
 			}
 		})

@@ -12,6 +12,8 @@ import (
 	"testing"
 )
 
+// TestIPv6LoopbackIsForwardedToEdge checks that connections to [::1] reach an edge (the reverse proxy, here a
+// stub) that listens on the same port of 127.0.0.1.
 func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 	if l, err := net.Listen("tcp6", "[::1]:0"); err != nil {
 		t.Skip("this machine has no IPv6: ", err)
@@ -24,8 +26,8 @@ func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
-		from, _, _ := net.SplitHostPort(r.RemoteAddr)
-		_, _ = io.WriteString(w, from+" ")
+		clientHost, _, _ := net.SplitHostPort(r.RemoteAddr)
+		_, _ = io.WriteString(w, clientHost+" ")
 		_, _ = io.Copy(w, r.Body)
 	}))
 	defer edge.Close()
@@ -37,6 +39,8 @@ func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 	if _, err := listenIPv6Loopback(address); err == nil || !strings.Contains(err.Error(), "another program") {
 		t.Errorf("a port that is taken: %v", err)
 	}
+	// An edge that is not bound to a loopback or wildcard IPv4 address needs no forwarder, so both results
+	// are nil.
 	for _, edgeAddress := range []string{":30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
 		if other, err := listenIPv6Loopback(edgeAddress); other != nil || err != nil {
 			t.Errorf("beside an edge on %s: %v, %v", edgeAddress, other, err)
@@ -48,9 +52,9 @@ func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 
 	_, port, _ := net.SplitHostPort(address)
 	client := &http.Client{Transport: &http.Transport{}}
-	large := strings.Repeat("x", 3<<20)
-	for path, want := range map[string]string{"/": "127.0.0.1 " + large, "/refused": ""} {
-		res, err := client.Post("http://[::1]:"+port+path, "text/plain", strings.NewReader(large))
+	largeBody := strings.Repeat("x", 3<<20)
+	for path, want := range map[string]string{"/": "127.0.0.1 " + largeBody, "/refused": ""} {
+		res, err := client.Post("http://[::1]:"+port+path, "text/plain", strings.NewReader(largeBody))
 		if err != nil {
 			t.Fatal(path, err)
 		}

@@ -37,6 +37,7 @@ func run() error {
 		time.Sleep(d)
 		return err
 	}
+	// A worker receives calls over a WebSocket that it opens to SlimFaas, instead of listening on a port.
 	if len(os.Args) > 1 && os.Args[1] == "--ws-mode" {
 		return runWorker(os.Args[2:])
 	}
@@ -51,8 +52,9 @@ func run() error {
 		port = "8080"
 	}
 	host := "" // a container listens on all interfaces
-	// In a local stack, listen only on loopback, so that other machines cannot bypass the edge. Kubernetes
-	// also sets SLIMFAAS_PORT if a Service is named slimfaas, but to tcp://address:port.
+	// When SlimFaas runs this program as a local process, it sets SLIMFAAS_PORT to a port number. Then listen
+	// only on loopback, so that other machines cannot bypass SlimFaas's proxy. Kubernetes also sets
+	// SLIMFAAS_PORT if a Service is named slimfaas, but to tcp://address:port.
 	if _, err := strconv.Atoi(os.Getenv("SLIMFAAS_PORT")); err == nil {
 		host = "127.0.0.1"
 	}
@@ -91,6 +93,7 @@ func run() error {
 	if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serving: %w", err)
 	}
+	// Wait for the goroutines that report the results of async calls back to SlimFaas.
 	d.pendingCallbacks.Wait()
 	return nil
 }
@@ -98,7 +101,7 @@ func run() error {
 // allocateMemory allocates the given number of megabytes, to resemble a real application. It writes to them,
 // because the system maps pages only on first use.
 func allocateMemory(megabytes string) []byte {
-	n, _ := strconv.ParseUint(megabytes, 10, 11) // 0 if invalid; at most 2047
+	n, _ := strconv.ParseUint(megabytes, 10, 11) // 0 if invalid; 11 bits cap it at 2047
 	return bytes.Repeat([]byte{1}, int(n)*1_000_000)
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/up"
 )
 
-// Supervise is the name of the hidden command that NewSupervisor returns.
+// Supervise is the subcommand name of the hidden command that NewSupervisor returns.
 const Supervise = up.SuperviseCommand
 
 // New returns the command that runs the application in the working directory and scales it to zero when idle.
@@ -20,6 +20,6 @@ func NewDown(environ []string) *cobra.Command { return up.NewDown(environ) }
 // NewInit returns the command that writes a manifest for the working directory.
 func NewInit(environ []string) *cobra.Command { return up.NewInit(environ) }
 
-// NewSupervisor returns the hidden command that runs the shared stack: the one background stack to which
-// `slimfaas up` adds the user's applications.
+// NewSupervisor returns the hidden command that runs the shared stack: the user's one background instance of
+// SlimFaas, to which `slimfaas up` adds applications.
 func NewSupervisor(environ []string) *cobra.Command { return up.NewSupervisor(environ) }

@@ -1,6 +1,10 @@
-// Package local implements `slimfaas local`, which runs a local stack (SlimFaas and the user's functions, as
-// processes on this machine) in the foreground, validates its manifest, and shows its status. bin/local is
-// the same command as a separate program.
+// Package local implements `slimfaas local`, which runs a local stack in the foreground, validates its
+// manifest (the YAML file that describes it), and shows its status. The build also produces this command as a
+// separate executable, bin/local.
+//
+// A local stack is the user's functions and SlimFaas's three programs, as processes on this machine: the edge
+// (the reverse proxy), the queue (which stores async calls) and the scaler (which sets replica counts). It
+// keeps its data, logs and secrets in a state directory.
 package local
 
 import (
@@ -52,8 +56,8 @@ const (
 )
 
 // New returns the `local` command, which runs `up` if no subcommand is given. environ holds NAME=value lines.
-func New(environ []string, programs ProgramSource) *cobra.Command {
-	o := &options{environ: environ, programSource: programs}
+func New(environ []string, programSource ProgramSource) *cobra.Command {
+	o := &options{environ: environ, programSource: programSource}
 	c := &cobra.Command{
 		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.HelpGroupSystem,
 	}
@@ -96,6 +100,7 @@ func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 && c.HasSubCommands() {
 		return cli.UnknownCommandError(c, args[0])
 	}
+	// At least 0 and at most 0 arguments, so the message for too few can be empty.
 	return cli.ArgsBetween(0, 0, "")(c, args)
 }
 
@@ -160,8 +165,8 @@ func ReadManifest(files, envFiles, environ []string) (*manifest.Manifest, error)
 	return m, nil
 }
 
-// asUsageError turns an invalid manifest into a usage error, so that the exit status matches that of SlimFaas
-// for .NET.
+// asUsageError turns an invalid manifest into a usage error, which exits with status 2. That matches SlimFaas
+// for .NET, the implementation that this one is compatible with.
 func asUsageError(err error) error {
 	var invalid manifest.InvalidError
 	if errors.As(err, &invalid) {
@@ -216,7 +221,8 @@ func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []strin
 		for name, value := range environment {
 			env = append(env, name+"="+value)
 		}
-		// The zeros expand dir for the first replica, and leave {port} as it is.
+		// Expand substitutes {port} and {replica}. Port 0 leaves {port} as it is, and index 0 is the first
+		// replica.
 		if _, err := lookpath.FindExecutable(command, manifest.Expand(dir, 0, 0), env); err != nil {
 			warnings = append(warnings, key+": "+err.Error())
 		}
@@ -238,6 +244,7 @@ func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []strin
 
 // Main runs a command line of bin/local, and returns the exit status.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
+	// Wrap the command in a `slimfaas` parent, so that help and errors read as they do for `slimfaas local`.
 	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas"})
 	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem, Title: "Commands:"})
 	root.AddCommand(New(t.Environ, SameDirectory))

@@ -28,11 +28,12 @@ type Stack struct {
 	Status wire.LocalStatus
 }
 
-// FindRunningStacks returns this user's running stacks for dir, or for its closest ancestor that has any. A
-// stack belongs to a directory if it keeps its state there, or if `slimfaas up` started it for that directory
-// alone. If there is none, FindRunningStacks returns the stack that all other projects share, if that is
-// running.
+// FindRunningStacks returns this user's running stacks for the project in dir, or in its closest ancestor
+// that has any. A stack belongs to a project if its state directory is in the project's .slimfaas, or if
+// `slimfaas up` started it as a dedicated stack for that project. If there is none, FindRunningStacks returns
+// the shared stack, in which `slimfaas up` runs all other projects, if that is running.
 func FindRunningStacks(ctx context.Context, dir string, environ []string) (stacks []Stack) {
+	// stateRoot is the per-user directory in which `slimfaas up` creates state directories.
 	stateRoot, err := statedir.Root(environ)
 	if err != nil {
 		stateRoot = os.DevNull // without a state root, `slimfaas up` cannot be running
@@ -62,7 +63,8 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 	}
 }
 
-// fetchStatus requests the status from the supervisor of a state directory.
+// fetchStatus requests the status from the supervisor whose state directory is dir. The supervisor's API,
+// also called the agent API, requires a token that is stored there.
 func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 	token, err := secret.Read(filepath.Join(dir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
@@ -81,6 +83,7 @@ func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 // directory.
 func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 	if o.stateDirFlag != "" {
+		// With --state, stateDir needs no manifest.
 		return fetchStatus(ctx, o.stateDir(nil))
 	}
 	if _, err := os.Stat(DefaultFile); len(o.manifestFiles) == 0 && errors.Is(err, fs.ErrNotExist) {
@@ -149,6 +152,7 @@ func statusRows(status wire.LocalStatus) [][]string {
 	}
 	for _, w := range status.Workloads {
 		if len(w.Replicas) == 0 {
+			// Wanted is the number of replicas last requested.
 			rows = append(rows, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.Wanted)})
 		}
 		for _, r := range w.Replicas {

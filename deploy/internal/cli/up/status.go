@@ -10,7 +10,8 @@ import (
 // problemReportDelay is how long a replica may have a startup problem before the user is told about it.
 const problemReportDelay = 5 * time.Second
 
-// statusTracker turns the published states of one function into messages for the user, without repeating any.
+// statusTracker turns the successive states that the supervisor reports for one function into messages for
+// the user, without repeating any.
 type statusTracker struct {
 	desiredReplicas int                       // as of the previous update
 	wasAwake        bool                      // whether a replica was ready at the previous update
@@ -24,14 +25,15 @@ type replicaProblem struct {
 	wasReported bool
 }
 
-// update records a new state, and returns messages about what has changed. Each one continues a sentence that
-// starts with the function's name.
+// update records the function's current state, workload, and returns messages about what has changed. Each
+// one continues a sentence that starts with the function's name.
 func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time) (messages []string) {
 	awake := slices.ContainsFunc(workload.Replicas, func(r wire.LocalReplica) bool { return r.State == wire.LocalReady })
 	problems := map[string]replicaProblem{}
 	for _, r := range workload.Replicas {
 		problem, hadProblem := tracker.problems[r.Name]
 		switch {
+		// The replica crashed and waits for a restart. Detail explains its state to the user.
 		case r.State == wire.LocalBackoff:
 			if problem.description != r.Detail {
 				messages = append(messages, "is down: "+r.Detail)
@@ -47,6 +49,7 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 	switch {
 	case awake && !tracker.wasAwake:
 		messages = append(messages, "is awake")
+	// Wanted is the desired replica count. It is also zero during a restart, which is not sleep.
 	case workload.Wanted == 0 && tracker.desiredReplicas > 0 && !workload.Restarting:
 		messages = append(messages, "sleeps, and wakes with its next call")
 	}

@@ -2,6 +2,8 @@ package up
 
 import "testing"
 
+// TestWatchCommandRecognizesFileWatchers checks that watcherCommandPattern matches exactly those command
+// lines that watch source files on their own.
 func TestWatchCommandRecognizesFileWatchers(t *testing.T) {
 	t.Parallel()
 	for command, want := range map[string]bool{

@@ -18,14 +18,15 @@ const followInterval = 200 * time.Millisecond
 // ErrNoLog is returned by CopyLog if no log file exists for the name.
 var ErrNoLog = errors.New("there is no log of it")
 
-// CopyLog copies the last lineCount lines of the named log to w. If keepFollowing is not nil, it then keeps
-// copying new output until keepFollowing returns false or ctx is done.
+// CopyLog copies the last lineCount lines of the log of the process called name to w. If keepFollowing is not
+// nil, it then keeps copying new output until keepFollowing returns false or ctx is done.
 func (m *Manager) CopyLog(
 	ctx context.Context, w io.Writer, name string, lineCount int, keepFollowing func() bool,
 ) error {
 	path := filepath.Join(m.opts.LogDir, name+".log")
 	file, err := os.Open(path)
 	switch {
+	// If Output is set, all process output goes to that writer instead of to log files.
 	case m.opts.Output != nil || errors.Is(err, fs.ErrNotExist):
 		return ErrNoLog
 	case err != nil:

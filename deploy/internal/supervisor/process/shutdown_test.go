@@ -29,6 +29,7 @@ func startScript(t *testing.T, script string, spec Spec) (p *Process, dir string
 func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
+		// The trailing "; :" keeps the shell from replacing itself with the command.
 		"behind a shell":                 "sh app.sh; :",
 		"behind two shells":              `sh -c "sh app.sh; :"; :`,
 		"in the background":              "sh app.sh & exec sleep 1000",
@@ -42,6 +43,8 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 			t.Parallel()
 			p, dir := startScript(t, script, Spec{GracePeriod: time.Minute})
 			waitForLog(t, p.Name, "set")
+			// With a nil channel, nothing cuts the grace period short. killReport stays empty unless SIGKILL
+			// was needed.
 			p.Stop(nil)
 			if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.killReport != "" {
 				t.Errorf("the SIGTERM handler did not finish: %v %s", err, p.killReport)
@@ -50,7 +53,7 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 	}
 }
 
-func TestSurvivorsOfACrashStopGracefully(t *testing.T) {
+func TestChildrenOfCrashedProcessStopGracefully(t *testing.T) {
 	t.Parallel()
 	p, dir := startScript(t, "sh app.sh >out & until grep -qs set out; do sleep 0.01; done; exit 3",
 		Spec{GracePeriod: time.Minute})
@@ -78,6 +81,7 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 	const grace = 300 * time.Millisecond
 	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{GracePeriod: grace})
 	waitForLog(t, p.Name, "set")
+	// true scans all processes of the machine for descendants of p.
 	treePIDs := p.TreePIDs(true)
 	startedAt := time.Now()
 	p.Stop(nil)
@@ -93,6 +97,7 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 		!strings.Contains(p.killReport, "shutdown.timeoutSeconds") {
 		t.Errorf("the report is %q", p.killReport)
 	}
+	// The report appears both in the log of notices for the user and in the process's own log.
 	waitForLog(t, notice.LogName, notice.Format(notice.FunctionOwner(p.Name), p.killReport))
 	waitForLog(t, p.Name, p.killReport)
 }
@@ -107,8 +112,9 @@ func TestStopCanSkipGracePeriod(t *testing.T) {
 	waitForExit(t, p)
 }
 
-func TestStdin(t *testing.T) {
+func TestOpenStdinPreventsEOF(t *testing.T) {
 	t.Parallel()
+	// cat exits at once if stdin is at EOF. If stdin stays open, timeout ends cat and exits with status 124.
 	for open, want := range map[bool]string{false: "exit status 0", true: "exit status 124"} {
 		p, _ := startScript(t, "timeout --foreground 1 cat", Spec{GracePeriod: time.Minute, OpenStdin: open})
 		waitForExit(t, p)

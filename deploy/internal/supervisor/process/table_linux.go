@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adoptOrphans makes this program the new parent of any descendant whose parent exits.
+// adoptOrphans makes this program a subreaper: the new parent of any descendant whose parent exits.
 func adoptOrphans() error {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("becoming child subreaper: %w", err)
@@ -53,6 +53,7 @@ func readProcess(pid int) (procInfo, error) {
 // clockTick is the unit of the CPU times in /proc, whatever the kernel's own tick rate is.
 const clockTick = 10 * time.Millisecond
 
+// readStat converts /proc/PID/stat to a procInfo.
 func readStat(proc procfs.Proc) (procInfo, error) {
 	stat, err := proc.Stat()
 	if err != nil {
@@ -60,7 +61,8 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 	}
 	return procInfo{
 		pid: stat.PID, parentPID: stat.PPID, groupID: stat.PGRP, name: stat.Comm, startTicks: stat.Starttime,
-		// A process whose main thread has exited is shown as a zombie while its other threads still run.
+		// State X is dead and Z is zombie. A process whose main thread has exited is shown as Z while its
+		// other threads still run.
 		isZombie:     stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
 		cpuTime:      time.Duration(stat.UTime+stat.STime) * clockTick,
 		childCPUTime: time.Duration(stat.CUTime+stat.CSTime) * clockTick,
@@ -120,9 +122,9 @@ func (p *Process) listDescendants() (pids []int, ok bool) {
 	return pids, true
 }
 
-// listPossibleDescendants lists the processes that may belong to p. That is cheaper than listing all
-// processes: as the subreaper, this program is an ancestor of every descendant of p, and its other direct
-// children can be skipped.
+// listPossibleDescendants lists p and the processes that may descend from it. That is cheaper than listing
+// all processes: as the subreaper, this program is an ancestor of every descendant of p, so only its own
+// subtree is searched, without the other processes that the Manager started and their descendants.
 func (p *Process) listPossibleDescendants() []procInfo {
 	pids, ok := listChildren(os.Getpid())
 	if !ok {

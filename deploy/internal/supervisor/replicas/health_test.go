@@ -65,9 +65,12 @@ func TestSuccessThresholdDelaysReadiness(t *testing.T) {
 			t.Errorf("probe %d: next one after %v", i+1, interval)
 		}
 	}
-	periodic := &healthState{check: function.Health{Period: period}, skipFastStartupProbes: true, notReadySince: startedAt}
-	periodic.recordResult(startedAt, errors.New("not yet"))
-	if interval := periodic.probeInterval(startedAt); interval != period {
+	// Without the fast ("early") probes at startup, even a failed probe is followed by a full period.
+	withoutFastProbes := &healthState{
+		check: function.Health{Period: period}, skipFastStartupProbes: true, notReadySince: startedAt,
+	}
+	withoutFastProbes.recordResult(startedAt, errors.New("not yet"))
+	if interval := withoutFastProbes.probeInterval(startedAt); interval != period {
 		t.Errorf("without early probes, the interval is %v", interval)
 	}
 }
@@ -94,6 +97,9 @@ func TestProbeIntervalDependsOnState(t *testing.T) {
 	}
 }
 
+// TestProbesOfMissingPathBackOff covers a function without a configured health check, whose default path,
+// /health, worked at an earlier start but now returns 404. After tcpFallbackDelay the check falls back to
+// TCP, where an open port is enough. Only a few probes may be sent until then.
 func TestProbesOfMissingPathBackOff(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
@@ -127,6 +133,7 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 		{"default path is missing", true, false, 404, 1},
 		{"default path needs a login", true, false, 401, 1},
 		{"server accepts only WebSockets", true, false, 426, 1},
+		// The first probe, and 20 more during the 2 s of tcpFallbackDelay.
 		{"default path worked at an earlier start", true, true, 404, 21},
 		{"configured path is missing", false, false, 404, 0},
 		{"server is unhealthy", true, false, 503, 0},
@@ -152,6 +159,8 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 	}
 }
 
+// TestListenPollIntervalGrowsWithStartupTime checks how often a starting process is polled to see whether it
+// listens on a port yet.
 func TestListenPollIntervalGrowsWithStartupTime(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)

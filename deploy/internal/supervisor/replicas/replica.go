@@ -30,8 +30,8 @@ const (
 	maxReasonBytes  = 300
 )
 
-// runReplica runs one process after another for a replica, with a backoff after each crash, until the replica
-// is asked to stop.
+// runReplica runs one process after another for replica r of the function w, with a backoff after each crash,
+// until the replica is asked to stop.
 func (f *Fleet) runReplica(w *workload, r *replica) {
 	defer f.removeReplica(w, r)
 	crashCount := 0
@@ -85,7 +85,8 @@ type processOutcome struct {
 	reason           string
 	wasReady         bool
 	stopWasRequested bool
-	conflict         portConflict
+	// conflict is set, with a nonzero port, if the function needs a port that another process holds.
+	conflict portConflict
 }
 
 // runProcess starts one process and monitors it until it has exited.
@@ -103,6 +104,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		return processOutcome{reason: err.Error()}
 	}
 	defer f.opts.Ports.Release(port)
+	// listeners finds the sockets on which the process listens. It is usable even after an error.
 	listeners, err := newListenerTracker()
 	if err != nil {
 		f.opts.Log.Warn("cannot list listening sockets; assuming the function uses PORT", "fn", w.fn.Name, "err", err)
@@ -112,6 +114,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		return processOutcome{reason: err.Error()}
 	}
 	listeners.process = p
+	// The instance ID distinguishes successive processes of the same replica.
 	instance := f.newInstanceID(p.PID)
 	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
 	m := f.newMonitor(w, r, p.StartedAt)
@@ -134,6 +137,8 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		p.Stop(f.opts.ForceStopCh)
 		return processOutcome{conflict: m.conflict}
 	}
+	// The process exited by itself. If it failed or never listened, its output may name a port that is taken.
+	// detectConflict's last argument is true if it never listened and yet exited with status 0.
 	output := p.WaitOutputTail()
 	if p.Failed() || len(listeners.ownSocketIDs) == 0 {
 		if conflict := f.detectConflict(&w.fn, output, !p.Failed()); conflict.port != 0 {
@@ -149,19 +154,19 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 }
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
-func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) string {
+func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
 	reason := fmt.Sprintf("start timed out: not ready for %v", timeout)
 	if wasReady {
 		reason = fmt.Sprintf("health check failed: not ready for %v", timeout)
 	}
-	if lastFailure != "" {
-		reason += ": " + lastFailure
+	if lastProbeProblem != "" {
+		reason += ": " + lastProbeProblem
 	}
 	return reason + "; to allow more time, set health.startupTimeoutSeconds in the manifest"
 }
 
-// recordStart stores a newly started process and its status in the replica. It does not notify watchers; they
-// get the status with the next change of the workload.
+// recordStart stores a newly started process and its status in the replica. It does not notify the clients
+// that watch the fleet's state; they get the status with the next change of the function.
 func (f *Fleet) recordStart(r *replica, p *process.Process, status wire.LocalReplica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,8 +176,9 @@ func (f *Fleet) recordStart(r *replica, p *process.Process, status wire.LocalRep
 	}
 }
 
-// newMonitor returns a monitor that uses the function's health check, refined by what earlier starts
-// discovered.
+// newMonitor returns a monitor, which probes one process and tracks its readiness. It uses the function's
+// health check. If none is configured, it tries the default path, /health, or only a TCP connection if an
+// earlier start showed that the path is absent.
 func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monitor {
 	h := &healthState{
 		check: w.fn.Health, usesDefaultPath: w.fn.Guessed, skipFastStartupProbes: !w.fn.Spec.ProbeEarly,
