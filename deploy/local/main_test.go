@@ -32,7 +32,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// binDir holds the real supervisor and demo function, and one stub that stands in for edge, queue and scaler.
+// binDir holds the real supervisor (`local`, the program under test) and demo function, and one stub that
+// stands in for the programs it supervises: edge, queue and scaler. The stub is in testdata/component.
 var binDir string
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
@@ -65,16 +66,18 @@ var (
 	nextPortBlock = 170
 )
 
-// testStack runs bin/local as a child process.
+// testStack runs the supervisor, bin/local, as a child process. The supervisor and all that it starts form a
+// stack.
 type testStack struct {
 	t            *testing.T
 	stateDir     string
 	manifestPath string
-	entryPort    int
-	cmd          *exec.Cmd
-	ready        chan struct{}
-	exited       chan struct{}
-	output       *bytes.Buffer // stderr; read it only after exited is closed
+	// publicPort is where the first edge (the reverse proxy) accepts callers: the manifest's entrypointPort.
+	publicPort int
+	cmd        *exec.Cmd
+	ready      chan struct{}
+	exited     chan struct{}
+	output     *bytes.Buffer // stderr; read it only after exited is closed
 }
 
 // newTestStack writes a manifest with one function and one process, followed by extraYAML. It does not start the
@@ -87,7 +90,7 @@ func newTestStack(t *testing.T, extraYAML string) *testStack {
 	portBlockMu.Unlock()
 	dir := t.TempDir()
 	s := &testStack{
-		t: t, stateDir: filepath.Join(dir, "state"), manifestPath: filepath.Join(dir, "m.yaml"), entryPort: basePort,
+		t: t, stateDir: filepath.Join(dir, "state"), manifestPath: filepath.Join(dir, "m.yaml"), publicPort: basePort,
 	}
 	text := fmt.Sprintf(`
 cluster: {nodes: 3, edges: 2, entrypointPort: %d}
@@ -129,7 +132,7 @@ func (s *testStack) start(args ...string) {
 	go func() {
 		defer close(exited)
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if lines.Text() == fmt.Sprintf("ready http://127.0.0.1:%d", s.entryPort) {
+			if lines.Text() == fmt.Sprintf("ready http://127.0.0.1:%d", s.publicPort) {
 				close(ready)
 			}
 		}
@@ -193,8 +196,8 @@ func hasExited(pid int) bool {
 func (s *testStack) pidOf(name string) int {
 	content, _ := os.ReadFile(filepath.Join(s.stateDir, "pids", name+".pid"))
 	var pid int
-	var start uint64
-	_, _ = fmt.Sscan(string(content), &pid, &start) // 0 if the file does not exist
+	var startTime uint64
+	_, _ = fmt.Sscan(string(content), &pid, &startTime) // 0 if the file does not exist
 	return pid
 }
 
@@ -212,7 +215,7 @@ func (s *testStack) eventually(description string, condition func() bool) {
 	testkit.Eventually(s.t, 15*time.Second, description, condition)
 }
 
-var allProcessNames = []string{
+var stackProcessNames = []string{
 	"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web",
 }
 
@@ -221,7 +224,7 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	for _, name := range allProcessNames {
+	for _, name := range stackProcessNames {
 		s.eventually(name+" runs", func() bool { return s.pidOf(name) > 0 })
 	}
 	content, err := os.ReadFile(filepath.Join(s.stateDir, "ports.json"))
@@ -232,7 +235,7 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if err := json.Unmarshal(content, &assignedPorts); err != nil {
 		t.Fatal(err)
 	}
-	if assignedPorts["edge-1"]["public"] != s.entryPort+1 || assignedPorts["queue-2"]["raft"] == 0 ||
+	if assignedPorts["edge-1"]["public"] != s.publicPort+1 || assignedPorts["queue-2"]["raft"] == 0 ||
 		assignedPorts["scaler-0"]["api"] == 0 {
 		t.Errorf("ports.json is %s", content)
 	}
@@ -241,13 +244,14 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if err != nil || !strings.Contains(string(targets), want) {
 		t.Errorf("prometheus.json is %s (%v), without %s", targets, err, want)
 	}
+	// The stub prints its environment to its log.
 	log, err := os.ReadFile(filepath.Join(s.stateDir, "logs", "edge-0.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
 		"EDGE_SOMETHING=passed", "EDGE_INTERNAL_ON_PUBLIC=true",
-		fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.entryPort), "EDGE_SECRETS_DIR=",
+		fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.publicPort), "EDGE_SECRETS_DIR=",
 	} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the environment of edge-0 lacks %s", want)
@@ -277,6 +281,7 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if pids, _ := filepath.Glob(filepath.Join(s.stateDir, "pids", "*")); len(pids) > 0 {
 		t.Errorf("pid files are left: %v", pids)
 	}
+	// Each stub appends its program name to the file "order" when it gets SIGTERM.
 	stopOrder, _ := os.ReadFile(filepath.Join(s.stateDir, "order"))
 	if got := strings.Fields(string(stopOrder)); !slices.Equal(got,
 		[]string{"EDGE", "EDGE", "SCALER", "QUEUE", "QUEUE", "QUEUE"}) {
@@ -318,6 +323,8 @@ func TestNoRestartLeavesKilledProcessesDown(t *testing.T) {
 	}
 	s.eventually("exactly the killed processes are reported as down", func() bool {
 		status, err := s.client().Status(t.Context())
+		// The only workload is the function hello. LocalBackoff means that its replica has exited and is not
+		// running.
 		return err == nil && status.Workloads[0].Replicas[0].State == wire.LocalBackoff &&
 			!slices.ContainsFunc(status.Components, func(p wire.LocalComponent) bool {
 				dead := p.Name == "edge-0" || p.Name == "queue-1"
@@ -331,7 +338,8 @@ func TestNextStartKillsLeftoversOfKilledSupervisor(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	s.eventually("grandchildren run", func() bool { return len(s.stackPIDs()) >= len(allProcessNames)+6 })
+	// Each of the 6 stubs starts one child in a session of its own.
+	s.eventually("grandchildren run", func() bool { return len(s.stackPIDs()) >= len(stackProcessNames)+6 })
 	before := s.stackPIDs()
 	if err := s.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -375,14 +383,14 @@ func TestSecondSupervisorIsRefusedWithPidOfFirst(t *testing.T) {
 func TestBusyEntryPortErrorNamesItsListener(t *testing.T) {
 	t.Parallel()
 	s := newTestStack(t, "")
-	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.entryPort))
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.publicPort))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	s.start()
 	<-s.exited
-	want := fmt.Sprintf("port %d for edge-0 (public) is in use by", s.entryPort)
+	want := fmt.Sprintf("port %d for edge-0 (public) is in use by", s.publicPort)
 	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), want) ||
 		!strings.Contains(s.output.String(), fmt.Sprintf("pid %d", os.Getpid())) {
 		t.Errorf("exit code %d:\n%s", code, s.output)
@@ -390,6 +398,7 @@ func TestBusyEntryPortErrorNamesItsListener(t *testing.T) {
 }
 
 func TestInvalidSettingAbortsStartup(t *testing.T) {
+	// This makes the edge stub log the given error and exit.
 	t.Setenv("EDGE_REFUSES", "reading EDGE_FRONT: expected true/false")
 	s := newTestStack(t, "")
 	s.start()
@@ -415,12 +424,12 @@ func TestEphemeralStateIsEmptyAtTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.stopWith(syscall.SIGTERM)
-	if leftoverPIDs, _ := filepath.Glob(filepath.Join(s.stateDir, "queue-*")); len(leftoverPIDs) > 0 {
-		t.Errorf("data is left: %v", leftoverPIDs)
+	if leftoverDirs, _ := filepath.Glob(filepath.Join(s.stateDir, "queue-*")); len(leftoverDirs) > 0 {
+		t.Errorf("data is left: %v", leftoverDirs)
 	}
 }
 
-func TestChangedNodeCountRequiresClean(t *testing.T) {
+func TestChangedQueueNodeCountRequiresCleanFlag(t *testing.T) {
 	t.Parallel()
 	s := newTestStack(t, "")
 	s.start()
@@ -441,6 +450,9 @@ func TestChangedNodeCountRequiresClean(t *testing.T) {
 	s.stopWith(syscall.SIGTERM)
 }
 
+// The agent API is what the supervisor serves on a Unix socket, so that the scaler can start and stop
+// replicas. In a deep state directory, the socket's absolute path exceeds the length limit for socket
+// addresses.
 func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	t.Parallel()
 	s := newTestStack(t, "")
@@ -472,6 +484,8 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	if err != nil || workload == nil {
 		t.Fatalf("watching: %v, %v", workload, err)
 	}
+	// Epoch is the scaler's fencing token: once 5 has been seen, 4 is rejected. IfRevision makes the request
+	// conditional on the function's state being unchanged.
 	code, scaled, err := s.client().PostScaleRequest(ctx, wire.LocalPathScale, wire.LocalScale{
 		Function: "hello", Replicas: 2, Epoch: 5, IfRevision: workload.Revision,
 	})

@@ -23,15 +23,16 @@ const extrasDir = "slimfaas-files/"
 
 // archiveEntry is a file, directory or symbolic link in an archive.
 type archiveEntry struct {
-	name           string // path in the archive; a trailing slash marks a directory
-	sourcePath     string // the file to copy; if empty, content is used
-	content        []byte
-	linkTarget     string // set for a symbolic link
-	executable     bool
+	name       string // path in the archive; a trailing slash marks a directory
+	sourcePath string // the file to copy; if empty, content is used
+	content    []byte
+	linkTarget string // set for a symbolic link
+	executable bool
+	// userAndGroupID is the numeric owner and group of the entry in a tar file; 0 is root.
 	userAndGroupID int
 }
 
-// writeArchives writes an archive of the slimfaas program for each target.
+// writeArchives writes an archive of the slimfaas program for each target platform.
 func (r *release) writeArchives(context.Context) error {
 	for _, t := range targets {
 		program := archiveEntry{name: filepath.Base(r.cliPath(t)), sourcePath: r.cliPath(t), executable: true}
@@ -43,6 +44,8 @@ func (r *release) writeArchives(context.Context) error {
 			}
 			continue
 		}
+		// An earlier step wrote the manual pages and shell completions to share/ in the directory for
+		// intermediate files.
 		manAndCompletion, err := listEntries(r.workDir, "share", extrasDir)
 		if err != nil {
 			return err
@@ -177,6 +180,7 @@ func (r *release) writeChecksums(context.Context) error {
 	}
 	var lines strings.Builder
 	for _, e := range entries {
+		// The release notes become the description of the release, and are not offered for download.
 		if e.name == notesFile {
 			continue
 		}

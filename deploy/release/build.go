@@ -16,11 +16,13 @@ type target struct {
 	programs     []string // the Go packages to build
 }
 
+// cliPackage is the package of the slimfaas command, which users install.
 const cliPackage = "./deploy/slimfaas"
 
 // imagePackages are the programs that deploy/Dockerfile copies into images.
 var imagePackages = []string{"./edge", "./queue", "./scaler", "./deploy/local/allinone", "./deploy/local/demo-function"}
 
+// targets are the platforms of a release. Container images exist only for Linux.
 var targets = []target{
 	{"linux", "amd64", append([]string{cliPackage}, imagePackages...)},
 	{"linux", "arm64", append([]string{cliPackage}, imagePackages...)},
@@ -31,7 +33,7 @@ var targets = []target{
 
 func (t target) String() string { return t.goos + "_" + t.goarch }
 
-// binDir returns the directory of a target's executables.
+// binDir returns the directory of a target's executables, below the release's temporary directory.
 func (r *release) binDir(t target) string { return filepath.Join(r.workDir, t.String(), "bin") }
 
 // cliPath returns the path of a target's slimfaas executable.

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// libraryLicencesFile holds the licences of all dependencies. Its name starts with LICENSE, so that one pattern in
-// deploy/Dockerfile copies both files.
+// libraryLicencesFile holds the licences of all dependencies. Its name starts with LICENSE, so that one
+// pattern in deploy/Dockerfile copies both it and SlimFaas' own LICENSE.
 const libraryLicencesFile = "LICENSES-OF-LIBRARIES.txt"
 
 // library is a module that is linked into a program. The exported fields are decoded from `go list -json`.
@@ -92,12 +92,12 @@ func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, err
 			if p.Module == nil || p.Module.IsMainModule {
 				continue // the standard library, or this repository
 			}
-			ref := p.Module.packageURL()
-			if librariesByURL[ref] == nil {
+			packageURL := p.Module.packageURL()
+			if librariesByURL[packageURL] == nil {
 				p.Module.packageDirs = map[string]bool{}
-				librariesByURL[ref] = p.Module
+				librariesByURL[packageURL] = p.Module
 			}
-			librariesByURL[ref].packageDirs[p.Dir] = true
+			librariesByURL[packageURL].packageDirs[p.Dir] = true
 		}
 	}
 	return librariesByURL, nil
@@ -147,7 +147,8 @@ func (l *library) readLicences() error {
 	return nil
 }
 
-// sourceURL returns where to download the exact source that was linked, as MPL-2.0 requires.
+// sourceURL returns where to download the exact source that was linked. The licence of some libraries,
+// MPL-2.0, requires telling users this.
 func (l *library) sourceURL() string {
 	path, err := module.EscapePath(l.Path)
 	if l.Path == stdlibModule || err != nil {
@@ -204,20 +205,20 @@ func (r *release) writeSBOM(librariesByURL map[string]*library) error {
 			if err != nil {
 				return fmt.Errorf("reading what %s was built with: %w", f.Name(), err)
 			}
-			ref := f.Name() + "_" + t.String()
+			programRef := f.Name() + "_" + t.String()
 			libraries := []string{"pkg:golang/" + stdlibModule + "@" + strings.TrimPrefix(info.GoVersion, "go")}
 			for _, m := range info.Deps {
-				if l := (&library{Path: m.Path, Version: m.Version}).packageURL(); librariesByURL[l] != nil {
-					// skips this repository
-					libraries = append(libraries, l)
+				if packageURL := (&library{Path: m.Path, Version: m.Version}).packageURL(); librariesByURL[packageURL] != nil {
+					// Modules of this repository are not in librariesByURL, and so are left out.
+					libraries = append(libraries, packageURL)
 				}
 			}
-			programs = append(programs, ref)
+			programs = append(programs, programRef)
 			components = append(components, cyclonedx.Component{
-				BOMRef: ref, Type: cyclonedx.ComponentTypeApplication, Name: f.Name(), Version: r.version,
+				BOMRef: programRef, Type: cyclonedx.ComponentTypeApplication, Name: f.Name(), Version: r.version,
 				Properties: &[]cyclonedx.Property{{Name: "GOOS", Value: t.goos}, {Name: "GOARCH", Value: t.goarch}},
 			})
-			dependencies = append(dependencies, cyclonedx.Dependency{Ref: ref, Dependencies: &libraries})
+			dependencies = append(dependencies, cyclonedx.Dependency{Ref: programRef, Dependencies: &libraries})
 		}
 	}
 	dependencies = append([]cyclonedx.Dependency{{Ref: product.BOMRef, Dependencies: &programs}}, dependencies...)

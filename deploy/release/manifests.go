@@ -14,9 +14,11 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 )
 
-// writeDeploymentFiles writes the files that refer to the images: the Compose file and the Kubernetes objects
-// by digest, and the chart by tag.
+// writeDeploymentFiles writes the files that refer to the container images: the Compose file and the
+// Kubernetes objects by digest, and the Helm chart by tag.
 func (r *release) writeDeploymentFiles(context.Context) error {
+	// An earlier step wrote digestsFile in the format of sha256sum: a digest, two spaces and an image name
+	// per line.
 	text, err := os.ReadFile(filepath.Join(r.outDir, digestsFile))
 	if err != nil {
 		return fmt.Errorf("reading the digests: %w", err)
@@ -93,8 +95,8 @@ func (r *release) renderKubernetes(tagAndDigestByImage map[string]string) (strin
 			return "", fmt.Errorf("reading the Kubernetes objects: %w", err)
 		}
 	}
-	// Add a layer on top of the overlay. A Job is immutable, so the certificate Job gets the version in its
-	// name.
+	// Add a kustomization on top of the overlay. A Kubernetes Job cannot be changed once it exists, so the
+	// Job that creates the certificates gets the version in its name, and an upgrade creates a new one.
 	kustomization := `resources: [../overlays/demo]
 patches:
   - target: {kind: Job, name: slimfaas-certs-dev}
@@ -109,6 +111,7 @@ images:
 		return "", fmt.Errorf("adding the images: %w", err)
 	}
 	options := krusty.MakeDefaultOptions()
+	// Sort the objects by kind, so that namespaces come before what they contain.
 	options.Reorder = krusty.ReorderOptionLegacy
 	options.LoadRestrictions = types.LoadRestrictionsRootOnly
 	resources, err := krusty.MakeKustomizer(options).Run(files, "/release")
@@ -126,6 +129,7 @@ images:
 // writeChart packages deploy/helm/slimfaas with this version, as `helm package` would.
 func (r *release) writeChart() error {
 	chartVersion := strings.TrimPrefix(r.version, "v")
+	// Each pair is a line of the file and its replacement.
 	replacementsByFile := map[string][][2]string{
 		"Chart.yaml": {
 			{"version: 0.1.0\n", "version: " + chartVersion + "\n"}, {"appVersion: dev\n", "appVersion: " + r.version + "\n"},

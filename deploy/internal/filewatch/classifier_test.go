@@ -5,7 +5,10 @@ import (
 	"time"
 )
 
-func TestAttributeToApp(t *testing.T) {
+// The watcher must tell the application's own writes from the user's edits, because only edits should restart
+// it. writerEvidence is what the operating system reveals about the writer; the zero value means nothing is
+// known.
+func TestEvidencePointsToApp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		fileName            string
@@ -37,6 +40,8 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 	t.Parallel()
 	classifier, now := newClassifier(Options{Dir: t.TempDir(), ListPIDs: noProcesses}), time.Now()
 	classifier.recordRestartTrigger([]string{"another.json", "data.json"}, now)
+	// data.json changes again a second after each restart. The classifier may draw its conclusion only after
+	// startupWriteThreshold such restarts in a row.
 	for range startupWriteThreshold {
 		now = now.Add(time.Second)
 		classifier.isAppWrite("data.json", now)
@@ -45,6 +50,7 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 		}
 		classifier.recordRestartTrigger([]string{"another.json", "data.json"}, now)
 	}
+	// A change later than restartWindow after a restart is not attributed to that restart.
 	classifier.isAppWrite("data.json", now.Add(2*restartWindow))
 	if classifier.writtenAtEveryStart["data.json"] {
 		t.Error("an occasional save by the user was attributed to the application")
@@ -53,6 +59,7 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 	if !classifier.writtenAtEveryStart["data.json"] {
 		t.Error("not learned")
 	}
+	// Logs, database journals and bytecode are recognized by their names alone.
 	for name, byApp := range map[string]bool{
 		"app.log": true, "logs/app.log.1": true, "db.sqlite3-journal": true, "x.pyc": true, "catalog.json": false,
 	} {

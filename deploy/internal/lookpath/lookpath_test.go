@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// A manifest may run slimfaas even if it is not in PATH, for example right after unpacking a release archive.
-func TestSlimfaasFindsItself(t *testing.T) {
+// A command in a project's configuration may run slimfaas even if it is not in PATH, for example right after
+// unpacking a release archive.
+func TestSlimfaasIsFoundBesideRunningExecutable(t *testing.T) {
 	t.Parallel()
 	argv, dir := []string{"slimfaas", "files", "."}, t.TempDir()
 	if path, err := FindExecutable(argv, dir, []string{"PATH=" + dir}); err == nil {
@@ -18,6 +19,7 @@ func TestSlimfaasFindsItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	besideExecutable, inPath := filepath.Join(filepath.Dir(testExecutable), "slimfaas"), filepath.Join(dir, "slimfaas")
+	// The first file stays in place, so the second round shows that PATH takes precedence.
 	for _, file := range []string{besideExecutable, inPath} {
 		if err := os.WriteFile(file, nil, 0o700); err != nil {
 			t.Fatal(err)

@@ -16,7 +16,8 @@ const maxEnvFileWarnings = 10
 
 // LoadEnvironment reads the function's env file again and returns its variables, with those of `environment:`
 // on top. inheritedEnv holds the NAME=value lines that the process inherits: ${NAME} in the file may refer to
-// them, but they are not part of the result. The caller must pass each value through Expand.
+// them, but they are not part of the result. The caller must pass each value through [Expand], which fills in
+// the placeholders {port} and {replica}.
 //
 // A file or line that cannot be read is skipped with a warning, which never contains a value.
 func (f Function) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
@@ -32,11 +33,15 @@ func (p Process) LoadEnvironment(inheritedEnv []string) (env map[string]string, 
 // result replaces Configuration.Environments, which holds the values from when the manifest was read.
 func (j Job) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
 	env, warnings = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides, inheritedEnv)
+	// The parser escapes placeholders in single-quoted values. Expand would undo that, but is not called for
+	// jobs.
 	return unescapePlaceholders(env), warnings
 }
 
-// reloadEnvironment reads an env file again and applies overrides on top. If file is empty, because there is
-// none or an earlier release did not send its path, it returns a copy of envAtManifestRead.
+// reloadEnvironment reads an env file again and applies overrides, the values of `environment:`, on top. If
+// file is empty, it returns a copy of envAtManifestRead. That happens when there is no env file that can be
+// read again, or when the manifest came as JSON from an earlier release of `slimfaas up`, which omits the
+// path.
 func reloadEnvironment(
 	envAtManifestRead map[string]string, file string, overrides map[string]string, inheritedEnv []string,
 ) (map[string]string, []string) {
@@ -98,9 +103,9 @@ func isStream(path string) bool {
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
 }
 
-// readEnvironment reads `environment:` and `environmentFile:` of the function, job or process n, and adds
-// warnings about the file to m. It returns the values for the fields Environment, EnvironmentFile and
-// EnvironmentOverrides.
+// readEnvironment reads `environment:` and `environmentFile:` from n, the YAML node of a function, job or
+// process, and adds warnings about the file to m. keyPath, such as "functions.shop", locates n in messages.
+// It returns the values for the fields Environment, EnvironmentFile and EnvironmentOverrides.
 func (b *manifestBuilder) readEnvironment(
 	m *Manifest, n *node, keyPath string,
 ) (env map[string]string, file string, overrides map[string]string) {
@@ -118,6 +123,7 @@ func (b *manifestBuilder) readEnvironment(
 	file = b.resolvePath(m, fileNode)
 	env, warnings := loadEnvFile(file, overrides, b.vars)
 	for _, w := range warnings {
+		// A path that came from a ${NAME} variable must not be shown, so displayValue masks it.
 		if fileNode.isSecret {
 			w.File = fileNode.displayValue()
 			w = b.problemAt(fileNode, keyPath+".environmentFile", w.String())

@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// readHealth reads the `health:` section n of a function. If n is nil, it returns the check from the
-// annotation SlimFaas/Health, or else the default. keyPath locates the section in error messages.
+// readHealth returns a function's health check from n, the YAML node of its `health:` section. If n is nil,
+// it returns fromAnnotation, the check that the annotation SlimFaas/Health defines, or else the default.
+// keyPath, such as "functions.shop.health", locates the section in error messages.
 func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *function.Health) function.Health {
 	if n == nil && fromAnnotation != nil {
 		return *fromAnnotation
@@ -23,8 +24,11 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 			fields[f.key] = healthFieldAsJSON(f.key, f.value)
 		}
 	}
+	// The parser for the annotation's JSON also validates the section and fills in the defaults.
 	health, problems := function.ReadHealth(fields)
 	for _, p := range problems {
+		// p.Key may name a nested key, such as "headers.Accept". The problem is located at the top-level
+		// field.
 		name, _, _ := strings.Cut(p.Key, ".")
 		valueNode := n.get(name)
 		foundText := strconv.Quote(p.Value)

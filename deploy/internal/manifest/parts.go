@@ -11,8 +11,8 @@ import (
 )
 
 // Parts are the functions, jobs and processes of a manifest, without the settings of SlimFaas itself.
-// They are sent as JSON to a supervisor that may be of another release, so fields must keep their JSON names
-// and meanings.
+// `slimfaas up` sends them as JSON to the supervisor, the background process that runs them. It may be of
+// another release, so fields must keep their JSON names and meanings.
 type Parts struct {
 	Functions []Function `json:"Functions"`
 	Jobs      []Job      `json:"Jobs"`
@@ -24,15 +24,16 @@ func (m *Manifest) Parts() Parts {
 	return Parts{Functions: m.Functions, Jobs: m.Jobs, Processes: m.Processes}
 }
 
-// DecodeParts decodes and validates Parts from JSON. inheritedEnv is the environment that their
-// processes inherit, and is stored in the Inherits field of each. Its EDGE_CORS_ALLOW_ORIGIN and
-// EDGE_OWN_HOSTS become annotations of the functions.
+// DecodeParts decodes and validates Parts from JSON. inheritedEnv is the environment that their processes
+// inherit, and is stored in the Inherits field of each. Its EDGE_CORS_ALLOW_ORIGIN (allowed web origins) and
+// EDGE_OWN_HOSTS (further host names of SlimFaas) become annotations of the functions that do not set their
+// own.
 func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	var p Parts
 	if err := json.Unmarshal(text, &p); err != nil {
 		return p, fmt.Errorf("reading functions, jobs and processes: %w", err)
 	}
-	originDefaults, err := originAnnotations(inheritedEnv)
+	defaultAnnotations, err := originAnnotations(inheritedEnv)
 	if err != nil {
 		return p, err
 	}
@@ -41,8 +42,9 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 		if !functionNamePattern.MatchString(f.Name) || len(f.Command) == 0 && f.DebugURL == "" {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a function", f.Name)
 		}
-		f.Annotations = withDefaults(f.Annotations, originDefaults)
-		// `slimfaas up`, which sent the parts, has already reported any problems.
+		f.Annotations = withDefaults(f.Annotations, defaultAnnotations)
+		// Spec is the parsed form of the annotations. Problems in them are ignored, because `slimfaas up`,
+		// which sent the parts, has already reported them.
 		f.Spec, _ = function.Parse(f.Name, f.Annotations)
 		f.Inherits = inheritedEnv
 	}
@@ -111,9 +113,11 @@ func (f Function) WithHost() Function {
 // annotationsWithLocalhostName returns a copy of a function's annotations whose SlimFaas/Host also lists
 // NAME.localhost.
 func annotationsWithLocalhostName(name string, annotations map[string]string) map[string]string {
+	// Without defaults, this only copies the map.
 	merged := withDefaults(annotations, nil)
 	if host := LocalhostName(name); host != "" {
-		// The list is parsed and joined again, because it may be quoted or a JSON array.
+		// The list is parsed and joined again, because it may be quoted or a JSON array. With nil, SplitList
+		// treats every semicolon as a separator.
 		hosts := typed.SplitList(merged[function.AnnotationHost], nil)
 		merged[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
 	}

@@ -9,8 +9,9 @@ import (
 // can contain a NUL byte, so the marker is never mistaken for text.
 const escapeMarker = "\x00"
 
-// Expand replaces {port} and {replica} in a text of the manifest, or in a value from LoadEnvironment. Port 0 leaves
-// {port} as it is.
+// Expand replaces the placeholders in a text of the manifest, or in a value from LoadEnvironment: {port} with
+// the port on which the process must listen, and {replica} with its index among the function's instances.
+// Port 0 leaves {port} as it is.
 func Expand(text string, port, replicaIndex int) string {
 	if port > 0 {
 		text = strings.ReplaceAll(text, "{port}", strconv.Itoa(port))
@@ -20,7 +21,7 @@ func Expand(text string, port, replicaIndex int) string {
 }
 
 // escapePlaceholders escapes each {port} and {replica} in a text, so that Expand restores it instead of
-// replacing it.
+// replacing it. It is used for single-quoted values in env files, which are literal.
 var escapePlaceholders = strings.NewReplacer("{port}", "{"+escapeMarker+"port}", "{replica}",
 	"{"+escapeMarker+"replica}").Replace
 

@@ -11,8 +11,8 @@ type shape struct {
 	kind        nodeKind
 	fields      map[string]*shape
 	valueShape  *shape
-	allowScalar bool              // a single string is accepted in place of the list
-	hints       map[string]string // advice to show for unknown keys, by normalized key
+	allowScalar bool              // for kind list: a single string is accepted instead
+	hints       map[string]string // advice for unknown keys, by key in lower case without _ and -
 }
 
 // lookupField returns the canonical name and the shape of a field, ignoring case.
@@ -53,8 +53,8 @@ var (
 	stringMap    = each(stringValue)
 )
 
-// root is the schema of the whole manifest: the keys of SlimFaas for .NET, and additions such as `edges`,
-// `scalers` and `tls` in `cluster`.
+// root is the schema of the whole manifest. It has the keys of this project's predecessor, SlimFaas for .NET,
+// and additions such as `edges`, `scalers` and `tls` in `cluster`.
 var root = object(map[string]*shape{
 	"schemaVersion": stringValue,
 	"name":          stringValue,

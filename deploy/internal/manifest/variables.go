@@ -29,8 +29,9 @@ func isVariableName(name string) bool {
 	return name != ""
 }
 
-// expandTree replaces every ${NAME} in the tree. It marks the affected nodes as secret, so that error
-// messages do not show their values. `$${` stands for a literal `${`.
+// expandTree replaces every ${NAME} in the parsed YAML at and below n. It marks the affected nodes as secret,
+// so that error messages do not show their values. `$${` stands for a literal `${`. It returns a problem for
+// each undefined variable, located by keyPath, the dotted path of n, such as "functions.shop".
 func (v Variables) expandTree(n *node, keyPath string) []Problem {
 	if n == nil {
 		return nil

@@ -18,8 +18,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// inheritedEnvNames are the variables that a component (an edge, queue or scaler process) inherits besides
-// those with its own prefix, such as EDGE_. The list has only what any program needs to run.
+// inheritedEnvNames are the variables that a component inherits besides those with its own prefix, such as
+// EDGE_. The list has only what any program needs to run.
+//
+// A component is one of SlimFaas' own processes: an edge (the reverse proxy), a queue node (a member of the
+// Raft cluster that stores state) or a scaler (which decides how many replicas run). Together they form a
+// stack.
 var inheritedEnvNames = []string{
 	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT", "RUNTIME_TUNING",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
@@ -55,6 +59,7 @@ func portRequests(c manifest.Cluster) []ports.Request {
 	}
 	for i := range c.Edges {
 		all = append(all, ports.Request{Process: edgeName(i), Purpose: "public", FixedPort: c.EntrypointPort + i})
+		// The dashboard is served by the listener with the purpose "internal".
 		all = append(all, dashboardPortRequest(c, i))
 		for _, purpose := range []string{"websocket", "admin"} {
 			all = append(all, ports.Request{Process: edgeName(i), Purpose: purpose})
@@ -97,8 +102,10 @@ type launchPlan struct {
 	programs map[string]string // executable by program name
 	environ  map[string]string // the supervisor's own environment
 
-	dockerDriverDir string // socket directory of the Docker driver; set only in the all-in-one container
-	acceptsClients  bool   // Options.AcceptClients: `slimfaas up` commands may add projects
+	// dockerDriverDir is the socket directory of the process that talks to Docker for the scaler. It is set
+	// only when the whole stack runs in one container, so it also serves as the test for that case.
+	dockerDriverDir string
+	acceptsClients  bool // `slimfaas up` commands may add projects to the running stack
 }
 
 // address returns the loopback host:port of a component's listener. purpose selects the listener, such as
@@ -194,6 +201,8 @@ func (p launchPlan) publicAddress(edgeIndex int) string {
 func (p launchPlan) edgeSpec(i int) process.Spec {
 	name := edgeName(i)
 	defaults := map[string]string{
+		// Loopback callers count as internal, and the public port also serves the administrative routes and
+		// WebSocket workers. EDGE_DRAIN, the time to finish requests at shutdown, ends before SIGKILL is due.
 		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true",
 		"EDGE_DRAIN":           (defaultEdgeGracePeriod - 2*time.Second).String(),
 		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
@@ -201,6 +210,7 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 	if p.dockerDriverDir != "" {
 		defaults = map[string]string{"EDGE_DRAIN": containerDrainTimeout.String()}
 	}
+	// At the peer address, other edges reach the workers connected to this one. A single edge needs none.
 	defaults["EDGE_PEER_ADDRESS"] = "none"
 	if p.cluster.Edges > 1 {
 		defaults["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the scaler
@@ -224,6 +234,7 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 func (p launchPlan) scalerSpec(i int) process.Spec {
 	name := scalerName(i)
 	overrides := map[string]string{
+		// The scaler has replicas started as local processes, by calling the supervisor on its socket.
 		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.stateDir.dir),
 	}
 	if p.dockerDriverDir != "" {
@@ -261,6 +272,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	maps.Copy(env, overrides)
 	return process.Spec{
 		Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.stateDir.dir, Env: envList(env),
+		// Keep enough output to quote the last line if the process fails.
 		OutputTailBytes: maxErrorLineBytes,
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// unprivilegedID is the user and group ID of every process except docker-driver.
+// unprivilegedID is the user and group ID of every process in the container except `scaler docker-driver`,
+// which stays root to use the Docker socket.
 const unprivilegedID = 65532
 
 // bootstrap prepares the data directory and replaces this process with `scaler docker-driver`, the only
@@ -50,26 +51,32 @@ func bootstrap(environ []string, stderr io.Writer) error {
 		return fmt.Errorf("finding own executable: %w", err)
 	}
 	scaler := filepath.Join(filepath.Dir(executable), "scaler")
+	// docker-driver runs the command after "--" as the unprivileged user: this program again, which with
+	// superviseCommand starts and supervises the other processes.
 	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", executable, superviseCommand},
 		cfg.childEnviron(environ, dockerHost, port))
 	return fmt.Errorf("executing docker-driver: %w", err)
 }
 
-// childEnviron returns the environment for docker-driver, edge, queue and scaler. It is environ with the
-// settings that this program has resolved replaced by their canonical names and values.
+// childEnviron returns the environment for docker-driver and the SlimFaas programs edge, queue and scaler. It
+// is environ with the settings that this program has resolved replaced by their canonical names and values.
+// The names to replace include those of the predecessor, SlimFaas for .NET, in any spelling that .NET
+// accepts.
 func (c *config) childEnviron(environ []string, dockerHost string, port int) []string {
-	resolvedSettings := []string{
+	replacedSettingNames := []string{
 		"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS",
 		"DOCKER_HOST", "DOCKER_SOCKET_PATH",
 	}
 	environ = slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return slices.ContainsFunc(resolvedSettings, func(other string) bool { return matchesSetting(name, other) })
+		return slices.ContainsFunc(replacedSettingNames, func(other string) bool { return matchesSetting(name, other) })
 	})
 	address := c.PublicAddress
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
+	// SharedEnvironmentVariable stops each program from warning about .NET settings that another one may
+	// read.
 	return append(environ, settings.SharedEnvironmentVariable+"=true", envPrefix+"DATA_DIR="+c.DataDir,
 		"EDGE_PUBLIC_ADDRESS="+address,
 		"DOCKER_HOST="+dockerHost, "SCALER_DOCKER_DIR="+c.dockerDriverDir(), "SCALER_SECRETS_DIR="+c.secretsDir())

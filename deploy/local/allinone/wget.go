@@ -22,7 +22,8 @@ const (
 )
 
 // wget implements the part of wget that health checks in Compose files use: `wget --spider -q URL`, and `wget
-// -qO- URL` to print the response. It returns the exit code.
+// -qO- URL` to print the response. It returns the exit code. In the image, /bin/wget is a link to this
+// program.
 func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wget", flag.ContinueOnError)
 	flags.SetOutput(stderr)

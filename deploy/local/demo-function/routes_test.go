@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// startDemo starts the demo server, and returns it with a function that simulates SIGTERM. slimfaasURL is the
-// base URL for callbacks, and may be empty.
+// startDemo starts the demo server as replica "3" of the function "demo", and returns it with a function that
+// simulates SIGTERM. slimfaasURL is where the server reports the results of asynchronous calls (callbacks),
+// and may be empty.
 func startDemo(t *testing.T, slimfaasURL string) (*httptest.Server, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -71,6 +72,7 @@ func TestEchoReturnsRequestUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Opaque makes the client send the path exactly as written.
 	req.URL.Opaque = "/echo//a%2Fb/../c"
 	req.URL.RawQuery = "x=1&&y=%20"
 	req.Header.Set("X-Something", "v")
@@ -130,6 +132,8 @@ func TestEndlessStreamEndsAtShutdown(t *testing.T) {
 	}
 }
 
+// /callback-later accepts an asynchronous call with 202, and reports its result to SlimFaas afterwards. The
+// header SlimFaas-Element-Id carries the call's ID.
 func TestCallbackURLHasFunctionAndCallID(t *testing.T) {
 	t.Parallel()
 	called := make(chan string, 2)

@@ -1,4 +1,6 @@
 package local
 
-// ownedByCurrentUser always returns false, because no local stack runs on Windows.
+// ownedByCurrentUser reports whether this user owns the file at the given path. On Windows it always returns
+// false, because it only checks the files of a local stack (SlimFaas run as plain processes), which cannot
+// run there.
 func ownedByCurrentUser(string) bool { return false }

@@ -23,7 +23,8 @@ func (p *printer) printf(format string, values ...any) {
 	fmt.Fprintf(p.out, format+"\n", values...)
 }
 
-// printOutput prints a line of output from the named function or process.
+// printOutput prints a line of output from the named function (a service that scales to zero) or process (a
+// long-running command in the manifest).
 func (p *printer) printOutput(name, line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -46,7 +47,8 @@ func (p *printer) setPrefixWidthFor(names []string) {
 	}
 }
 
-// describeIdleTimeout returns a phrase such as "after 5 quiet minutes" that completes "it sleeps".
+// describeIdleTimeout tells when an idle function is scaled to zero, as a phrase that completes "it sleeps",
+// such as "after 5 quiet minutes".
 func describeIdleTimeout(seconds int) string {
 	switch {
 	case seconds == 0:
@@ -61,7 +63,8 @@ func describeIdleTimeout(seconds int) string {
 	return fmt.Sprintf("after %d quiet seconds", seconds)
 }
 
-// formatCommand returns a command as the user wrote it, without an added `sh -c`.
+// formatCommand returns a command for display. Of `sh -c SCRIPT`, which is how a shell command line is run,
+// it returns only the script.
 func formatCommand(argv []string) string {
 	if len(argv) == 3 && argv[0] == "sh" && argv[1] == "-c" {
 		return argv[2]

@@ -22,9 +22,10 @@ import (
 // manifestPollInterval is how often the files that describe the application are checked for edits.
 const manifestPollInterval = time.Second
 
-// watchTarget is a function or process that --watch restarts.
+// watchTarget is a function (a service that scales to zero) or a process (a long-running command) that
+// `slimfaas up --watch` restarts.
 type watchTarget struct {
-	name           string // the name under which it runs, which may differ from that in the manifest
+	name           string // differs from the manifest's if another project already uses that name
 	restartRequest wire.LocalRestart
 	envFile        string
 	// hasOwnWatcher is set for commands such as `esbuild --watch`. Restarting such a command would make it
@@ -41,12 +42,16 @@ var watcherCommandPattern = regexp.MustCompile(
 func (s *session) watchTargets() map[string][]watchTarget {
 	byDir := map[string][]watchTarget{}
 	for _, f := range s.app.manifest.Functions {
+		// A function with a DebugURL is started by the user, for example in a debugger, so it cannot be
+		// restarted.
 		if name := s.assignedName(f.Name); f.DebugURL == "" {
 			target := watchTarget{name: name, restartRequest: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
 			byDir[f.Dir] = append(byDir[f.Dir], target)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
+		// joinResult is the reply with which the supervisor, the process that runs all projects, accepted
+		// this one. It maps the names in the manifest to the assigned ones.
 		name := s.joinResult.Processes[p.Name]
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{
 			name: name, restartRequest: wire.LocalRestart{Process: name}, envFile: p.EnvironmentFile,
@@ -57,8 +62,9 @@ func (s *session) watchTargets() map[string][]watchTarget {
 }
 
 // restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
-func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, states *processTable) {
-	o := filewatch.Options{Dir: dir, ListPIDs: states.pids, ListOutputLogs: s.logFollower.paths}
+func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, processStates *processTable) {
+	// The PIDs and logs let the watcher ignore files that the application writes itself.
+	o := filewatch.Options{Dir: dir, ListPIDs: processStates.pids, ListOutputLogs: s.logFollower.paths}
 	for _, t := range targets {
 		if t.envFile != "" {
 			o.ExtraFiles = append(o.ExtraFiles, t.envFile)
@@ -67,7 +73,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
 			path, affected := s.findRelevantChange(t, dir, paths)
-			if !affected || !states.shouldBeRunning(t.restartRequest) {
+			if !affected || !processStates.shouldBeRunning(t.restartRequest) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
 			s.printer.printf("%s starts again: %s has changed", t.name, path)
@@ -81,7 +87,9 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	}
 }
 
-// findRelevantChange returns the first of the changed paths below dir that calls for a restart of t.
+// findRelevantChange returns the first of the changed paths, which are relative to dir, that calls for a
+// restart of t. Files that define the application, such as the manifest, do not count unless they are t's env
+// file, because they are read only when `slimfaas up` starts.
 func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
 		isSameFile := func(file string) bool {
@@ -108,19 +116,20 @@ func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart)
 	return err
 }
 
-// restartThroughEdge restarts a function through the edge's operator API, because a supervisor of an earlier
-// release has no restart endpoint.
+// restartThroughEdge restarts a function through the administrative API of the edge (the reverse proxy),
+// because a supervisor of an earlier release has no restart endpoint.
 func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRestart) error {
 	if request.Function == "" {
 		return errors.New("the running stack is from an earlier release")
 	}
-	_, key := cli.EdgeFromEnv(s.environ)
-	edge, err := cli.NewEdge(s.joinResult.URL, key, nil)
+	_, apiKey := cli.EdgeFromEnv(s.environ)
+	// nil: no callback to run on Close
+	edge, err := cli.NewEdge(s.joinResult.URL, apiKey, nil)
 	if err != nil {
 		return err
 	}
 	defer edge.Close()
-	// no request or response body
+	// The nil arguments mean that there is no request body and no response to decode.
 	return edge.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(request.Function), nil, nil)
 }
 

@@ -1,10 +1,13 @@
 package ports
 
-// maxPreferredOffset is how far above a preferred port a free one is searched for.
+// maxPreferredOffset is how far above a preferred port a free one is searched for. A preferred port is the
+// one that a listener usually has, but can do without if it is taken.
 const maxPreferredOffset = 50
 
 // LegacyPurpose returns the key under which Assignments remember a listener's legacy port: the arbitrary port
-// that an earlier release, which had no preferred ports, gave it. The supervisor still forwards that port.
+// that an earlier release, which had no preferred ports, gave it. purpose is the listener's own key, such as
+// "internal". The supervisor forwards connections from the legacy port to the current one, so that bookmarks
+// keep working.
 func LegacyPurpose(purpose string) string { return "former-" + purpose }
 
 // assignPreferredPorts assigns each request its preferred port, or the next free one. All requests try the
@@ -22,8 +25,9 @@ func assignPreferredPorts(
 	}
 }
 
-// legacyPort returns the port that a request had before preferred ports were introduced, or 0. Assignments
-// from that time have no LegacyPurpose key.
+// legacyPort returns the port that a request had before preferred ports were introduced, or 0. previousPorts
+// are the assignments saved by the last run. If they have no LegacyPurpose key, they date from that time, and
+// the request's ordinary entry is its legacy port.
 func legacyPort(req Request, previousPorts Assignments) int {
 	if port, ok := previousPorts[req.Process][LegacyPurpose(req.Purpose)]; ok {
 		return port
@@ -32,7 +36,7 @@ func legacyPort(req Request, previousPorts Assignments) int {
 }
 
 // keepLegacyPorts records the legacy port of each request that got a preferred port, or 0 if it has no usable
-// one.
+// one. tryClaim and assign are as for assignPreferredPorts.
 func keepLegacyPorts(
 	requests []Request, assignedPorts, previousPorts Assignments, tryClaim func(int) bool, assign func(Request, int),
 ) {

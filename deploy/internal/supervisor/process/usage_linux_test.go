@@ -8,12 +8,15 @@ import (
 func TestUsageCoversDescendantsAndCountsSharedPagesOnce(t *testing.T) {
 	t.Parallel()
 	const allocatedBytes = 20_000_000
+	// measure returns the memory and CPU time of a process tree that forks once for each word in forkList.
 	measure := func(name, forkList string) (int64, time.Duration) {
 		// The outer shell allocates nothing, like npm. The inner one allocates the memory and forks, like
 		// gunicorn.
 		p := startCommand(t, name, "sh", "-c", `(x=$(head -c 20000000 /dev/zero | tr '\0' x)
 			for i in `+forkList+`; do (sleep 600; true) & done; echo set; wait); true`)
+		// nil: no channel that cuts the grace period short
 		defer p.Stop(nil)
+		// The script prints "set" once it has allocated the memory and forked.
 		waitForLog(t, p.Name, "set")
 		memory, cpuTime, err := p.Usage()
 		if err != nil {
