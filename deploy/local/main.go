@@ -1,5 +1,5 @@
-// Command local runs a local stack in the foreground (`make run`). It supervises all of the stack's
-// processes, including the functions.
+// Command local runs a local stack in the foreground (`make run`). It starts and supervises SlimFaas' own
+// programs (edge, queue and scaler) and the user's functions as processes on this machine.
 package main
 
 import (

@@ -26,7 +26,8 @@ const digestsFile = "images.txt"
 
 func imageArchiveName(image string) string { return "image-" + image + ".tar" }
 
-// writeImages builds each image for all Linux targets, and writes it as an OCI archive.
+// writeImages builds each image for all Linux targets (the platforms that are released), and writes it as an
+// OCI archive.
 func (r *release) writeImages(context.Context) error {
 	builder, err := newImageBuilder(filepath.Join(r.root, "deploy/Dockerfile"), r.timestamp)
 	if err != nil {
@@ -64,13 +65,16 @@ func (r *release) writeImages(context.Context) error {
 	return r.writeText(digestsFile, digests.String())
 }
 
-// prepareBuildContext adds to a target's directory the other files that deploy/Dockerfile copies.
+// prepareBuildContext adds the other files that deploy/Dockerfile copies to dir, which already holds the
+// executables of one target.
 func (r *release) prepareBuildContext(dir string) error {
 	linksDir := filepath.Join(dir, "bin/links")
 	err := errors.Join(os.MkdirAll(linksDir, 0o755), os.MkdirAll(filepath.Join(dir, "deploy/images/empty"), 0o755))
 	if err == nil {
+		// Health checks in users' Compose files call wget, so the all-in-one executable stands in for it.
 		err = os.Symlink("/allinone", filepath.Join(linksDir, "wget"))
 	}
+	// The empty prefix puts the licence files directly in dir.
 	for _, file := range r.licenceEntries("") {
 		text, readErr := os.ReadFile(file.sourcePath)
 		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir, file.name), text, 0o644))
@@ -98,6 +102,7 @@ func (r *release) writeImageArchive(image string, index v1.ImageIndex) (v1.Hash,
 	if err != nil {
 		return digest, fmt.Errorf("writing the image: %w", err)
 	}
+	// List the files of dir, without a prefix for their names in the archive.
 	entries, err := listEntries(r.workDir, "image-"+image, "")
 	if err != nil {
 		return digest, err

@@ -25,6 +25,7 @@ func (r *release) writeNotes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Find the tag of the previous release. The nil argument means no extra environment variables.
 	tag, err := r.runCommand(ctx, nil, "git", "describe", "--tags", "--abbrev=0", "--match=v*",
 		"--exclude="+r.version, "HEAD")
 	if err == nil {

@@ -1,8 +1,9 @@
 // Command slimfaas is the command-line interface of SlimFaas. It runs applications locally, lists, wakes and
-// calls functions, explains their state, and redrives dead letters.
+// calls functions, explains their state, and requeues dead letters (async calls that have failed
+// permanently).
 //
-// It finds a local stack or a Compose stack by itself, and reaches an installation in Kubernetes through
-// kubectl.
+// It finds an installation on this machine by itself, whether it runs as local processes or in Docker
+// Compose, and reaches one in Kubernetes through kubectl.
 package main
 
 import (
@@ -32,8 +33,9 @@ ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, th
 names any other, and SLIMFAAS_API_KEY is shown there.`
 
 func main() {
-	if program := mainByProgramName[filepath.Base(os.Args[0])]; program != nil {
-		program()
+	// When started under the name edge, queue or scaler, this executable acts as that server program.
+	if programMain := mainByProgramName[filepath.Base(os.Args[0])]; programMain != nil {
+		programMain()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
@@ -42,7 +44,8 @@ func main() {
 	os.Exit(status)
 }
 
-// newRootCommand returns the command tree. ports are the local ports on which to look for an edge.
+// newRootCommand returns the command tree. ports are the local ports on which to look for an edge, the
+// SlimFaas proxy whose API the commands call.
 func newRootCommand(environ []string, ports []int) *cobra.Command {
 	connector := &edgeConnector{environ: environ, fallbackPorts: ports}
 	c := cli.New("slimfaas", "Ask and command SlimFaas", connector.connect)

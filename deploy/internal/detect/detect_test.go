@@ -53,6 +53,7 @@ func mustReadManifest(t testing.TB, dir string, app Application) *manifest.Manif
 		t.Fatal(err)
 	}
 	defer os.Remove(file)
+	// m.Broken lists problems that do not make Read fail.
 	m, err := manifest.Read([]string{file}, nil)
 	if err != nil || len(m.Broken) > 0 {
 		t.Fatalf("%v, %v in\n%s", err, m, app.Manifest)
@@ -247,6 +248,7 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			if c.installedPrograms == nil {
 				c.installedPrograms = allPrograms
 			}
+			// Without an explicit command (nil), Detect inspects the files.
 			app, err := Detect(dir, nil, environWith(t, c.installedPrograms...))
 			if err != nil {
 				t.Fatal(err)
@@ -264,7 +266,8 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			if strings.ReplaceAll(commandLine, "{port}", "$PORT") != c.wantCommand || f.Name != app.Functions[0].Name {
 				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, app.Functions[0])
 			}
-			// f.Guessed means that the manifest configures no health check.
+			// Detected functions sleep after 60 idle seconds. f.Guessed means that the manifest configures no
+			// health check.
 			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
 				t.Errorf("the function is %+v", f)
 			}
@@ -274,14 +277,16 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 
 func TestDetectExplainsWhatIsMissing(t *testing.T) {
 	t.Parallel()
-	start := `{"scripts":{"start":"x"},"dependencies":{"x":"1"}}`
+	packageWithDependency := `{"scripts":{"start":"x"},"dependencies":{"x":"1"}}`
 	for name, c := range map[string]struct {
 		files     files
 		wantError string
 	}{
-		"nothing":               {files{"README.md": "", "package.json": `{}`}, "slimfaas up -- npm start"},
-		"no modules":            {files{"package.json": start}, "type `npm install` first"},
-		"no modules of pnpm":    {files{"package.json": start, "pnpm-lock.yaml": ""}, "type `pnpm install` first"},
+		"nothing":    {files{"README.md": "", "package.json": `{}`}, "slimfaas up -- npm start"},
+		"no modules": {files{"package.json": packageWithDependency}, "type `npm install` first"},
+		"no modules of pnpm": {files{
+			"package.json": packageWithDependency, "pnpm-lock.yaml": "",
+		}, "type `pnpm install` first"},
 		"a broken package.json": {files{"package.json": "{\n // x\n}", "index.html": ""}, "package.json: line 2: "},
 		"two Flask applications": {
 			files{"one.py": flaskHello, "two.py": flaskHello}, "one.py and two.py are web applications",
@@ -364,10 +369,12 @@ func TestProcfileEntriesBecomeProcessesAndJobs(t *testing.T) {
 			t.Errorf("%s is %+v", p.Name, p)
 		}
 	}
+	// Names are lowercased. Duplicates get a number, and names under three characters a suffix.
 	if !slices.Equal(names, []string{"worker", "worker-2", "q-process"}) ||
 		m.Functions[0].Environment["SECRET"] != "hunter2" {
 		t.Errorf("processes %v", names)
 	}
+	// The job's command is `sh -c ./migrate`.
 	if j := m.Jobs; len(j) != 1 || j[0].Name != "release" || j[0].Command[2] != "./migrate" {
 		t.Errorf("jobs %+v", j)
 	}
@@ -387,6 +394,7 @@ func TestPlaceholdersInShellCommandsStayLiteral(t *testing.T) {
 	}
 	command := mustReadManifest(t, dir, app).Functions[0].Command
 	for i, word := range command {
+		// Expand as the supervisor would for port 5000 and replica index 7.
 		command[i] = manifest.Expand(word, 5000, 7)
 	}
 	out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
@@ -399,6 +407,8 @@ func TestPlaceholdersInShellCommandsStayLiteral(t *testing.T) {
 func TestApplicationNameIsDerivedFromProject(t *testing.T) {
 	t.Parallel()
 	for dirName, want := range map[string]string{
+		// Names have 3 to 63 characters, so short ones get "-app". With no usable character, the name is
+		// "my-app".
 		"My App": "my-app", "café_été": "cafe-ete", "ui": "ui-app", "日本": "my-app", "--x--": "x-app", "a.b": "a-b",
 		strings.Repeat("long-", 20): strings.Repeat("long-", 12) + "lon",
 	} {

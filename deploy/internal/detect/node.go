@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// packageJSON holds the fields of a package.json that detection uses.
+// packageJSON holds the fields of a package.json that detection uses. Values have type any, so that one of an
+// unexpected type does not fail the decoding.
 type packageJSON struct {
 	Name            any            `json:"Name"`
 	Main            any            `json:"Main"`
@@ -22,9 +23,9 @@ type packageJSON struct {
 	DevDependencies map[string]any `json:"DevDependencies"`
 }
 
-// detectNode returns the command that runs the `start` or `dev` script of package.json, or else its main
-// file. It skips a script that only builds assets, because such a script belongs to an application in another
-// language, which another detector finds.
+// detectNode returns the command that runs the `start` or `dev` script of the package.json in the project
+// directory pr, or else its main file. It returns nil if there is neither. It skips a script that only builds
+// assets, because such a script belongs to an application in another language, which is detected separately.
 func detectNode(pr project) (*startCommand, error) { return pr.nodeStartCommand(true) }
 
 // detectNodeIncludingAssetScripts is like detectNode, but also accepts a script that seems only to build
@@ -60,7 +61,7 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 			command.argv = []string{manager, "start"}
 		}
 	case pr.hasFile("artisan") || pr.hasFile("bin/rails") || pr.hasFile("manage.py"):
-		return nil, nil // `dev` builds the assets of another application
+		return nil, nil // in a Laravel, Rails or Django project, `dev` only builds the assets
 	case isUsableScript("dev"):
 		command.argv = []string{manager, "run", "dev"}
 	case asString(p.Scripts["start"])+asString(p.Scripts["dev"]) != "":
@@ -147,6 +148,7 @@ func (pr project) isBrowserScript(name string) bool {
 // in a parent directory.
 func (pr project) hasNodeModules() bool {
 	for dir := pr.dir; ; dir = filepath.Dir(dir) {
+		// Yarn's Plug'n'Play mode writes .pnp.cjs instead of node_modules.
 		for _, name := range []string{"node_modules", ".pnp.cjs"} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 				return true

@@ -23,8 +23,9 @@ func (p packageJSON) scriptCommands(script string) []string {
 	return p.appendCommands(nil, script, map[string]bool{})
 }
 
-// appendCommands appends the commands of a script and of its "pre" script, as described for scriptCommands.
-// seenScripts stops the recursion when scripts call each other.
+// appendCommands appends the commands of a script, as described for scriptCommands, after those of the script
+// that npm runs before it ("prestart" for "start"). seenScripts stops the recursion when scripts call each
+// other.
 func (p packageJSON) appendCommands(commands []string, script string, seenScripts map[string]bool) []string {
 	if seenScripts[script] || asString(p.Scripts[script]) == "" {
 		return commands
@@ -182,6 +183,7 @@ func (pr project) commandNeedsMissingBuild(p packageJSON, command string) bool {
 // hasCustomBuildDir reports whether the command or a configuration file chooses another directory for the build.
 func (pr project) hasCustomBuildDir(command string) bool {
 	text := command
+	// The empty suffix selects all non-hidden files.
 	for _, name := range pr.listFiles(".", "") {
 		if strings.Contains(name, ".config.") {
 			text += pr.readFile(name)
@@ -211,7 +213,8 @@ func (pr project) hasNextBuild(dir string) bool {
 // exists reports whether there is a file or directory of this name.
 func (pr project) exists(name string) bool { return pr.hasFile(name) || pr.hasDir(name) }
 
-// glob returns the relative paths that match a pattern, sorted. An invalid pattern matches nothing.
+// glob returns the first maxDirEntries paths in the project directory that match a pattern, relative and
+// sorted. An invalid pattern matches nothing.
 func (pr project) glob(pattern string) []string {
 	matches, _ := fs.Glob(os.DirFS(pr.dir), path.Clean(pattern))
 	return matches[:min(len(matches), maxDirEntries)]

@@ -14,6 +14,7 @@ func detectStaticSite(pr project) (*startCommand, error) {
 		dirs = append([]string{"_site"}, dirs...)
 	}
 	for _, dir := range dirs {
+		// Skip a preview written by `hugo server`, whose links point to that server's port.
 		if index := path.Join(dir, "index.html"); pr.hasFile(index) && !pr.isHugoPreview(index) {
 			return &startCommand{argv: []string{"slimfaas", "files", dir}, detectedFrom: index}, nil
 		}
@@ -22,7 +23,7 @@ func detectStaticSite(pr project) (*startCommand, error) {
 }
 
 // hasSiteTemplates reports whether the project holds the sources of a Jekyll or Eleventy site, which is built
-// into _site.
+// into _site. The signs are a configuration file, or YAML front matter ("---") in index.html.
 func (pr project) hasSiteTemplates() bool {
 	configs := []string{
 		"_config.yml", "_config.yaml", "_config.toml", ".eleventy.js", "eleventy.config.js", "eleventy.config.mjs",

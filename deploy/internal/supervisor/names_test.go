@@ -6,11 +6,14 @@ import (
 	"testing"
 )
 
+// A project is an application's directory. The registry gives the names that projects declare a numeric
+// suffix where needed to keep them unique among all projects.
 func TestProjectKeepsItsNamesAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "names.json")
 	projectA, projectB := t.TempDir(), t.TempDir()
 	maxLengthJobName := strings.Repeat("x", 30)
+	// The second pass reads the file that the first has written, as after a restart.
 	for range 2 {
 		r, err := readNameRegistry(path)
 		if err != nil {
@@ -33,6 +36,8 @@ func TestProjectKeepsItsNamesAcrossRestarts(t *testing.T) {
 		}
 	}
 	r := &nameRegistry{path: path}
+	// This project's directory does not exist. Pruning frees its name unless the callback reports it as in
+	// use.
 	r.assign(functionKind, filepath.Join(projectA, "gone"), "api")
 	r.pruneMissingProjects(func(nameEntry) bool { return true })
 	if got := r.assign(functionKind, projectA, "api"); got != "api-2" {

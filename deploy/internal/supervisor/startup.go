@@ -7,9 +7,10 @@ import (
 	"sync"
 )
 
-// startupMonitor detects a start that cannot succeed: before the stack is ready, every process of one program
-// (edge, queue or scaler) has failed twice. The processes of a program share their settings, so a setting
-// must be wrong. A single queue node with damaged data does not abort the start.
+// startupMonitor detects that the stack, the set of processes that the supervisor runs, cannot start: before
+// it is ready, every process of one program (edge, queue or scaler) has failed twice. The processes of a
+// program share their settings, so a setting must be wrong. A single queue node with damaged data does not
+// abort the start.
 type startupMonitor struct {
 	abortStart func(error) // stops the stack with the given cause
 	logDir     string

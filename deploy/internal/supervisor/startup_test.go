@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// A program, such as "queue", runs as one or more processes, such as "queue-0". The start is aborted once all
+// processes of one program have failed twice.
 func TestStartupAbortsWhenAllProcessesOfAProgramKeepFailing(t *testing.T) {
 	t.Parallel()
 	var abortReasons []string

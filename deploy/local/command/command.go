@@ -1,5 +1,6 @@
 // Package command exposes the `slimfaas local` command, which runs, validates and inspects a local stack, to
-// programs that embed it.
+// programs that embed it. A local stack is SlimFaas' programs (edge, queue and scaler) and the user's
+// functions, run as processes on this machine from a YAML manifest.
 package command
 
 import (

@@ -38,8 +38,8 @@ var errRegistrationRefused = errors.New("the registration was refused")
 // and flags as the fibonacci-batch example of SlimFaas for .NET.
 func runWorker(args []string) error {
 	defaultURL := "ws://slimfaas:5003/ws"
-	if entryPort, ok := strings.CutPrefix(os.Getenv("SLIMFAAS_URL"), "http://127.0.0.1:"); ok {
-		defaultURL = "ws://127.0.0.1:" + entryPort + "/ws" // a local stack
+	if localStackPort, ok := strings.CutPrefix(os.Getenv("SLIMFAAS_URL"), "http://127.0.0.1:"); ok {
+		defaultURL = "ws://127.0.0.1:" + localStackPort + "/ws" // a local stack
 	}
 	flags := flag.NewFlagSet("--ws-mode", flag.ContinueOnError)
 	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), defaultURL), "where to dial in")
@@ -120,8 +120,9 @@ func handleMessage(ws *websocket.Conn, text []byte) error {
 	var m struct {
 		Type    int `json:"Type"`
 		Payload struct {
-			Success   bool   `json:"Success"`
-			Error     string `json:"Error"`
+			Success bool   `json:"Success"`
+			Error   string `json:"Error"`
+			// ElementID identifies an async call. The result must repeat it.
 			ElementID string `json:"ElementID"`
 			EventName string `json:"EventName"`
 			Path      string `json:"Path"`
@@ -152,6 +153,7 @@ func handleMessage(ws *websocket.Conn, text []byte) error {
 // handleFrame handles a binary frame of a sync call. It collects the body in requestBodies, by call ID, and
 // responds when the request is complete.
 func handleFrame(ws *websocket.Conn, frame []byte, requestBodies map[string][]byte) error {
+	// The call ID follows the type byte, and has 36 bytes.
 	const idEnd = 37
 	id := string(frame[1:idEnd])
 	send := func(kind, isLastFlag byte, payload []byte) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// writeTestSite creates a small site that includes hidden files, escaping links and a pipe, none of which may
-// be served.
+// writeTestSite creates a small site and returns its directory. It includes hidden files, links that lead out
+// of the site and a pipe, none of which may be served. The forbidden files contain the secret "hunter2".
 func writeTestSite(t *testing.T) string {
 	t.Helper()
 	parentDir := t.TempDir()
@@ -128,6 +128,7 @@ func TestCommandServesUntilCanceled(t *testing.T) {
 	read, write := io.Pipe()
 	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas", SilenceErrors: true, SilenceUsage: true})
 	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem})
+	// New takes the environment. Port 0 selects a free port.
 	root.AddCommand(New([]string{"PORT=0"}))
 	root.SetArgs([]string{"files", writeTestSite(t)})
 	root.SetOut(write)
@@ -141,6 +142,7 @@ func TestCommandServesUntilCanceled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The output starts with the server's URL.
 	address, _, _ := strings.Cut(string(output[:n]), " ")
 	resp, err := http.Get(address) // the server ends with the test
 	if err != nil {

@@ -23,7 +23,8 @@ const (
 )
 
 // startDetached runs `up` again as a background process, and shows its output until it has printed the
-// functions' URLs.
+// functions' URLs. command is the application's start command, if the user gave one after "--". sessions is
+// the directory in which each running `up` registers itself and signals that it is ready.
 func (o *options) startDetached(c *cobra.Command, command []string, sessions sessionRegistry, projectDir string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -95,6 +96,7 @@ func startCopyingLog(ctx context.Context, path string, out io.Writer) (stop func
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
+	// Once ctx is canceled, followLog reads to the end of the file and returns.
 	copying.Go(func() { followLog(ctx, path, offset, func(line string) { fmt.Fprintln(out, line) }) })
 	return func() {
 		cancel()

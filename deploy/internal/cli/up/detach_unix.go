@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// detachedProcAttr starts a process in its own session, so that neither Ctrl-C nor closing the terminal
-// affects it.
+// detachedProcAttr returns attributes that start a process in its own Unix session (setsid), so that neither
+// Ctrl-C nor closing the terminal affects it.
 func detachedProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // acquireFileLock takes an exclusive lock (flock) on a file, waiting until ctx is done.
@@ -29,6 +29,7 @@ func acquireFileLock(ctx context.Context, path string) (release func(), err erro
 		if err == nil {
 			return func() { file.Close() }, nil
 		}
+		// Sleep returns false if ctx is done.
 		if !errors.Is(err, unix.EWOULDBLOCK) || !notify.Sleep(ctx, pollInterval) {
 			file.Close()
 			return nil, fmt.Errorf("waiting for the lock %s: %w", path, errors.Join(ctx.Err(), err))

@@ -30,13 +30,14 @@ const (
 	// shutdownTimeout is how long `up` waits for a shutdown, in addition to the grace periods, before it
 	// exits and leaves the rest to the supervisor.
 	shutdownTimeout = time.Minute
-	// processPrefix precedes the name of a manifest's process in the supervisor's events and log files.
+	// processPrefix precedes the name of a manifest's process in the supervisor's events and log files. Such
+	// a process is a helper that runs beside the functions, such as a Procfile's worker.
 	processPrefix = "process-"
 )
 
-// session is one run of `slimfaas up`. It joins a stack (the SlimFaas processes that a background supervisor
-// runs), which means that the stack runs the project's functions, jobs and processes while the session is
-// connected.
+// session is one run of `slimfaas up` for a project, the directory of an application. It joins a stack (the
+// SlimFaas processes that a background supervisor runs), which means that the stack runs the project's
+// functions, jobs and processes while the session is connected.
 type session struct {
 	app        *application
 	location   stackLocation
@@ -62,11 +63,12 @@ func (s *session) run(ctx context.Context) error {
 		return fmt.Errorf("encoding the application: %w", err)
 	}
 	request := wire.LocalJoin{
+		// ExactNames asks for the names that the user chose, even if another project has used them before.
 		Folder: s.projectDir, Environ: s.environ, Parts: encodedParts, ExactNames: s.app.namesAreExplicit,
 	}
 	s.logFollower = newLogFollower(ctx, s.location.stateDir)
 	defer s.logFollower.close()
-	var crashedAt, unavailableSince time.Time
+	var lastCrashAt, unavailableSince time.Time
 	for {
 		s.client, err = s.location.connectOrStart(ctx, s.environ)
 		if err != nil {
@@ -93,11 +95,11 @@ func (s *session) run(ctx context.Context) error {
 			notify.Sleep(ctx, pollInterval)
 		case errors.As(err, &rejection):
 			return err
-		case !crashedAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
+		case !lastCrashAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
 			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)",
 				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLogName))
 		default:
-			crashedAt = time.Now()
+			lastCrashAt = time.Now()
 			s.printer.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
 		}
 	}
@@ -145,6 +147,7 @@ func (s *session) printSummary() {
 			functionSummary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 		}
 		address := s.joinResult.URL + "/function/" + name + "/"
+		// host is NAME.localhost, or "" if the name is not valid in a host name.
 		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
 			s.printer.printf("%s: %s", functionSummary, hostURL(s.joinResult.URL, host))
 			s.printer.printf("  where *.localhost is not known: %s", address)
@@ -190,35 +193,41 @@ func (s *session) streamOutput(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	s.showNotices()
+	// The values of joinResult.Processes are the assigned names.
 	isOwnProcess := map[string]bool{}
 	for _, name := range s.joinResult.Processes {
 		isOwnProcess[processPrefix+name] = true
 		s.logFollower.follow(processPrefix+name, func(line string) { s.printer.printOutput(name, line) })
 	}
-	trackers, states := map[string]*statusTracker{}, newProcessTable()
+	// A tracker turns the state changes of one function into messages. reportedStates shares the latest state
+	// of each function and process with the file watchers.
+	trackers, reportedStates := map[string]*statusTracker{}, newProcessTable()
 	for _, f := range s.app.manifest.Functions {
 		trackers[s.assignedName(f.Name)] = &statusTracker{}
 	}
 	if s.watchFiles {
 		for dir, targets := range s.watchTargets() {
-			wg.Go(func() { s.restartOnChange(ctx, dir, targets, states) })
+			wg.Go(func() { s.restartOnChange(ctx, dir, targets, reportedStates) })
 		}
 	}
 	for ctx.Err() == nil { // the supervisor disconnects a watcher that falls behind, so reconnect
 		// The callback returns true to keep receiving events.
 		_ = s.client.Watch(ctx, func(e wire.LocalEvent) bool {
-			for name, tracker := range trackers { // this runs periodically, because the supervisor also sends ping events
+			// Report replicas that have had a startup problem for too long. This runs periodically, because
+			// the supervisor also sends ping events.
+			for name, tracker := range trackers {
 				for _, message := range tracker.overdueMessages(time.Now()) {
 					s.printer.printf("%s %s", name, message)
 				}
 			}
+			// A Workload is the state of a function, and a Component that of another supervised process.
 			if e.Component != nil && isOwnProcess[e.Component.Name] {
-				states.updateProcess(e.Component)
+				reportedStates.updateProcess(e.Component)
 			}
 			if e.Workload == nil || trackers[e.Workload.Name] == nil {
 				return true
 			}
-			states.updateFunction(e.Workload)
+			reportedStates.updateFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
 				s.logFollower.follow(r.Name, func(line string) { s.printer.printOutput(e.Workload.Name, line) })
 			}
@@ -272,7 +281,7 @@ func (s *session) awaitShutdown() {
 	s.printer.printf("ending; calls that wait are kept for the next `slimfaas up`")
 	for ctx.Err() == nil {
 		status, err := s.client.Status(ctx)
-		if err != nil { // the whole stack is stopping; the supervisor releases its lock when it exits
+		if err != nil { // the whole stack is stopping; the supervisor holds local.lock until it exits
 			if release, err := acquireFileLock(ctx, filepath.Join(s.location.stateDir, "local.lock")); err == nil {
 				release()
 			}

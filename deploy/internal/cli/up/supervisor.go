@@ -34,9 +34,9 @@ const (
 // SuperviseCommand is the name of the hidden command that runs a supervisor.
 const SuperviseCommand = "supervise"
 
-// connectOrStart returns a client for the supervisor, the background process that runs SlimFaas and the
-// functions, and starts the supervisor if necessary. A file lock ensures that only one of several concurrent
-// callers starts it.
+// connectOrStart returns a client for the supervisor of the stack at l, and starts the supervisor if
+// necessary. The supervisor is the background process that runs the stack: SlimFaas' own programs and the
+// functions. A file lock ensures that only one of several concurrent callers starts it.
 func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
@@ -74,6 +74,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 
 // tryConnect returns a client for the running supervisor, or nil if none responds.
 func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
+	// The agent token authenticates requests to the supervisor's API.
 	token, err := secret.Read(filepath.Join(l.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/helm"
 )
 
-// valuesSchema is the compiled schema of the chart's values. knownKeys lists the keys of each top-level
-// section, and the top-level keys under "".
+// valuesSchema is the compiled schema of the values of SlimFaas' Helm chart. knownKeys lists the keys of each
+// top-level section, and the top-level keys under "".
 var valuesSchema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(helm.Schema))
 	if err != nil {
@@ -26,6 +26,7 @@ var valuesSchema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
 		panic(err)
 	}
 	compiled := compiler.MustCompile("values")
+	// Helm itself defines "global", for values that a chart shares with its subcharts.
 	keysBySection := map[string][]string{"": append(slices.Sorted(maps.Keys(compiled.Properties)), "global")}
 	for name, property := range compiled.Properties {
 		keysBySection[name] = slices.Sorted(maps.Keys(property.Properties))

@@ -37,8 +37,11 @@ func envValue(pid int, name string) string {
 	return ""
 }
 
-// markedPIDs returns the running processes, except this one, that carry the mark of a supervisor of stateDir.
-// A mark is a pair of environment variables that a supervisor gives each child, and that descendants inherit.
+// markedPIDs returns the running processes, except this one, that carry the mark of a supervisor whose state
+// directory is stateDir.
+//
+// A mark is a pair of environment variables that a supervisor gives each child, and that descendants inherit:
+// envStateDir holds the state directory, and envProcessMark identifies the child as "NAME#SERIAL".
 func markedPIDs(stateDir string) (pids []int) {
 	for _, info := range listProcesses() {
 		if !info.isZombie && info.pid != os.Getpid() && envValue(info.pid, envStateDir) == stateDir {
@@ -55,6 +58,7 @@ func markedPIDs(stateDir string) (pids []int) {
 // processes below an unrelated parent, such as a system service that started them on behalf of p.
 func (p *Process) TreePIDs(scanAll bool) []int {
 	if !scanAll {
+		// ok is false if the system cannot list the children of a process.
 		if pids, ok := p.listDescendants(); ok {
 			return pids
 		}
@@ -62,6 +66,7 @@ func (p *Process) TreePIDs(scanAll bool) []int {
 	pids := withDescendants(listProcesses(), func(info procInfo) bool {
 		return info.groupID == p.PID || p.isMarkedAsDescendant(info.pid)
 	})
+	// Always include p itself. Only the keys are used.
 	pids[p.PID] = procInfo{}
 	return slices.Sorted(maps.Keys(pids))
 }

@@ -18,7 +18,7 @@ type portSelector struct {
 
 	socketsChangedAt time.Time // when lastSockets last changed
 	lastSockets      []ports.Socket
-	candidateIndex   int // which of several ports to probe next
+	candidateIndex   int // which of several ports to probe next; the caller increments it to skip a port
 }
 
 // socketStabilityDelay is how long the sockets of a process that ignores PORT must stay unchanged before one is probed.
@@ -28,12 +28,13 @@ const socketStabilityDelay = 100 * time.Millisecond
 // portChoice is the result of selectSocket. The zero value means that there is no suitable socket yet.
 type portChoice struct {
 	socket      ports.Socket
-	isConfirmed bool // if false, an HTTP response must confirm the socket
+	isConfirmed bool // if false, the socket is only a candidate, which the caller must probe over HTTP
 }
 
-// selectSocket chooses among the sockets of the process. If the annotation names a port, only that port
-// qualifies. Otherwise it prefers the port in $PORT, and then the port of the last start. Among other ports
-// the first that responds to HTTP wins, or the oldest if none does.
+// selectSocket chooses among the listening sockets of the process. If the annotation names a port, only that
+// port qualifies. Otherwise it prefers the port in $PORT, and then the port of the last start. Other ports
+// are returned as candidates over successive calls: the first that responds to HTTP wins, or the oldest if
+// none does within tcpFallbackDelay.
 func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
 	if s.annotationPort != 0 {
 		socket, ok := ports.FindListenerOnPort(s.annotationPort, ownSockets)
@@ -49,6 +50,7 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	}
 	var openPorts []int
 	for _, socket := range ownSockets {
+		// Link-local and multicast addresses are not dialable.
 		if socket.IsDialable() && !slices.Contains(openPorts, socket.Port) {
 			openPorts = append(openPorts, socket.Port)
 		}

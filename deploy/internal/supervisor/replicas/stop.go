@@ -32,14 +32,16 @@ func (f *Fleet) Restart(name string) error {
 		r.drainTimeout = restartDrainTimeout
 		r.requestStop()
 	}
+	// The replacements start only when the old replicas have exited.
 	w.waitingForOldReplicas = len(w.replicas) > 0
+	// Send the function's new state to the scalers that watch it.
 	f.publish(w)
 	return nil
 }
 
-// waitForConnectionsToClose waits until nothing is connected to port, or until the timeout. Unless port or
-// timeout is 0, it sleeps for at least one poll interval, so that edges can learn that the replica is
-// stopping.
+// waitForConnectionsToClose waits until nothing is connected to port, the timeout passes, or a forced stop is
+// requested. Unless port or timeout is 0, it first sleeps for one poll interval, so that the edges (the
+// proxies that forward requests) can learn that the replica is stopping.
 func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); port != 0 && time.Now().Before(deadline); {
 		select {
@@ -57,6 +59,7 @@ func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 func (f *Fleet) Stop() {
 	f.mu.Lock()
 	f.stopping = true
+	// A workload is a function with its replicas. A removed one may still have running replicas.
 	all := slices.Concat(slices.Collect(maps.Values(f.workloads)), f.removedWorkloads)
 	f.mu.Unlock()
 	f.stopInOrder(all)
