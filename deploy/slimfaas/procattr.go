@@ -4,5 +4,6 @@ package main
 
 import "syscall"
 
-// detachedProcAttr starts a program in its own session, so that it outlives the command.
+// detachedProcAttr starts a program, such as the browser, in its own session, so that it outlives the
+// slimfaas command that started it.
 var detachedProcAttr = syscall.SysProcAttr{Setsid: true}

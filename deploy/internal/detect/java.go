@@ -15,7 +15,7 @@ var jvmFrameworks = []struct {
 	mavenArgs     []string
 	gradlePattern *regexp.Regexp
 	gradleArgs    []string
-	portVariable  string // the environment variable that sets the port; if empty, the supervisor finds the port
+	portVariable  string // the environment variable that sets the port; if empty, the port is detected at run time
 }{
 	{
 		"Quarkus",
@@ -57,7 +57,8 @@ var (
 	gradleBuildFiles          = []string{"build.gradle", "build.gradle.kts"}
 )
 
-// detectMaven returns the start command of a Maven project with a single module.
+// detectMaven returns the start command of a Maven project with a single module. It returns nil and no error
+// for any other project.
 func detectMaven(pr project) (*startCommand, error) {
 	pom := xmlCommentPattern.ReplaceAllString(pr.readFile("pom.xml"), "")
 	if mavenParentPattern.MatchString(pom) {
@@ -76,7 +77,7 @@ func detectMaven(pr project) (*startCommand, error) {
 }
 
 // detectGradle returns the start command of a Gradle project, or of its only subproject that has an
-// application.
+// application. It returns nil and no error for any other project.
 func detectGradle(pr project) (*startCommand, error) {
 	if command := pr.gradleStartCommand("."); command != nil {
 		return command, nil
@@ -131,8 +132,8 @@ func (pr project) buildToolCommand(wrapper, tool string) []string {
 	return []string{"./" + wrapper}
 }
 
-// portEnvironment returns an environment that passes the assigned port in variable, or nil if variable is
-// empty.
+// portEnvironment returns an environment that sets variable to the placeholder {port}, which is replaced with
+// the assigned port when the application starts. It returns nil if variable is empty.
 func portEnvironment(variable string) map[string]string {
 	if variable == "" {
 		return nil

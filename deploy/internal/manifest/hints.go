@@ -103,7 +103,8 @@ func normalizeKey(key string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(key))
 }
 
-// hintForUnknownKey suggests a replacement for an unknown key, in parentheses. It is empty if there is no suggestion.
+// hintForUnknownKey suggests a replacement, in parentheses, for a key that s, the schema of a YAML mapping,
+// does not have. It is empty if there is no suggestion.
 func (s *shape) hintForUnknownKey(key string) string {
 	if hint, ok := s.hints[normalizeKey(key)]; ok {
 		return " (" + hint + ")"

@@ -48,6 +48,8 @@ func TestHintedExamplesAreValid(t *testing.T) {
 			}
 			example := hint[start+len("use ") : end+1]
 			m, err := ReadText("m.yaml", fmt.Appendf(nil, "%s: {app: {command: x, %s}}", section, example), nil)
+			// Broken lists invalid settings of single functions and jobs, which ReadText does not return as
+			// an error.
 			if err != nil || len(m.Broken) > 0 {
 				t.Errorf("%s in %s: %v, %+v", example, section, err, m)
 			}
@@ -55,7 +57,7 @@ func TestHintedExamplesAreValid(t *testing.T) {
 	}
 }
 
-func TestShortNames(t *testing.T) {
+func TestOneAndTwoLetterNamesAreValid(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("m.yaml", []byte(`
 functions:
@@ -67,6 +69,7 @@ processes:
 	if err != nil || len(m.Broken) > 0 {
 		t.Fatalf("%v, %+v", err, m)
 	}
+	// WithHost adds NAME.localhost to the host names of a function.
 	if hosts := m.Functions[0].WithHost().Spec.Hosts; len(hosts) != 1 || hosts[0] != "db.localhost" {
 		t.Errorf("hosts of db: %q", hosts)
 	}

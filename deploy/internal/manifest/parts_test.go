@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// The supervisor may be of another release, so unknown JSON fields must be ignored.
+// Parts are a manifest's functions, jobs and processes, which are sent as JSON to the supervisor that runs
+// them. The supervisor may be of another release, so unknown JSON fields must be ignored.
 func TestPartsSurviveJSONAndRename(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("/shop/m.yaml", []byte(`
@@ -25,10 +26,12 @@ processes:
 	if err != nil {
 		t.Fatal(err)
 	}
+	// "Later" is such an unknown field. A=1 is the environment for the commands, and ends up in Inherits.
 	p, err := DecodeParts(append([]byte(`{"Later":1,`), text[1:]...), []string{"A=1"})
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The maps go from old to new names, for functions, jobs and processes in that order.
 	p.Rename(map[string]string{"store": "store-2"}, map[string]string{"clean": "clean-2"},
 		map[string]string{"side": "side-2"})
 	api, db, clean, side := p.Functions[0], p.Functions[1], p.Jobs[0], p.Processes[0]

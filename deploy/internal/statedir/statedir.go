@@ -33,7 +33,8 @@ func Root(environ []string) (string, error) {
 	return filepath.Join(home, ".local", "state", "slimfaas"), nil
 }
 
-// SharedStackDir returns the state directory of the stack that projects share by default.
+// SharedStackDir returns the state directory of the stack that projects share by default. root is the result
+// of Root.
 func SharedStackDir(root string) string { return filepath.Join(root, "up") }
 
 // CanonicalPath returns path with symbolic links resolved, so that a project has one identity. On error it

@@ -12,8 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// wakeTimeout limits how long a failed wake request is retried. It fails while the edge does not know the
-// function yet, which cannot be checked beforehand for a private function.
+// wakeTimeout limits how long a failed wake request, which starts a function that has no replicas, is
+// retried. The request fails until the edge (the proxy) has learned of the function. That cannot be checked
+// beforehand for a private function, one that is hidden from external callers.
 const wakeTimeout = 3 * time.Second
 
 // internalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
@@ -35,10 +36,12 @@ func alwaysOnFunctions(functions []manifest.Function) []manifest.Function {
 // as at every later cold start.
 func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
+		// A function with a DebugURL is served by a process that the user starts.
 		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
 			continue
 		}
 		err := s.wakeViaEdge(ctx, f.Name, environ)
+		// A function that `slimfaas pause` holds at zero replicas is meant to stay there.
 		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
 			continue
 		}
@@ -48,6 +51,7 @@ func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []m
 			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
 			if !s.plan.stateDir.isPaused(name) {
+				// The fleet, which runs the replicas, is asked directly.
 				_, _ = s.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
 			}
 		}

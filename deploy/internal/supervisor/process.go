@@ -16,8 +16,8 @@ import (
 // maxReportedExits is the number of exits in quick succession after which further ones are no longer reported.
 const maxReportedExits = 3
 
-// prefixedProcessName returns the supervisor's name for a process of the manifest. The prefix keeps its log
-// and pid files apart from those of SlimFaas' own programs.
+// prefixedProcessName returns the supervisor's name for an entry under "processes" in the manifest, a program
+// that runs all the time. The prefix keeps its log and pid files apart from those of SlimFaas' own programs.
 func prefixedProcessName(name string) string { return "process-" + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it according to its restart
@@ -27,6 +27,7 @@ func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 		return s.processSpec(proc, port)
 	})
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
+		// The owner tells the user which process a message is about.
 		switch owner := notice.ProcessOwner(proc.Name); {
 		case !willRestart:
 			s.processManager.ReportToUser(owner, fmt.Sprintf("exited (%s)", reason))
@@ -43,7 +44,8 @@ func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 
 // processSpec describes the next start of a process. It reads the env file again.
 func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
-	// proc.Inherits is the environment of the `slimfaas up` that added the process, if any.
+	// Several projects can add their processes to one running supervisor. proc.Inherits is then the
+	// environment of the `slimfaas up` command that added this one. Otherwise it is nil.
 	inherited := proc.Inherits
 	if inherited == nil {
 		inherited = s.opts.Environ
@@ -74,6 +76,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 // handleRestart serves the API request to restart a function's replicas or one of the manifest's processes.
 func (s *stack) handleRestart(request wire.LocalRestart) error {
 	if request.Process == "" {
+		// The fleet runs the replicas of all functions.
 		return s.fleet.Restart(request.Function)
 	}
 	s.mu.Lock()

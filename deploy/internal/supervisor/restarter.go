@@ -22,7 +22,8 @@ const (
 	maxErrorLineBytes = 2_000
 )
 
-// restarter keeps one process running: an edge, queue or scaler, or a long-running process of the manifest.
+// restarter keeps one process running: one of SlimFaas' own programs (edge, queue or scaler), or an entry
+// under "processes" in the user's manifest.
 type restarter struct {
 	name             string
 	buildSpec        func() process.Spec // called for each start
@@ -30,9 +31,10 @@ type restarter struct {
 	restartRequested notify.Signal // restarts the process now, unless it has exited and the policy forbids a restart
 
 	processManager *process.Manager
-	publishStatus  func(wire.LocalComponent)
-	forceStopCh    <-chan struct{} // closed to kill a stopping process without waiting for its grace period
-	log            *slog.Logger
+	// publishStatus is called after each start and each exit, to report whether the process is alive.
+	publishStatus func(wire.LocalComponent)
+	forceStopCh   <-chan struct{} // closed to kill a stopping process without waiting for its grace period
+	log           *slog.Logger
 
 	// onFailure is called when the process exits by itself with an error status, with its last line of
 	// output. It may be nil.

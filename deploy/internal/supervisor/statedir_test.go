@@ -11,10 +11,12 @@ import (
 func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
+	// The last argument is how long to wait for the lock.
 	first, err := lockStateDir(t.Context(), dir, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+	// 1 is the number of queue nodes.
 	if err := first.createDirs(1); err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,11 @@ import (
 
 const envPrefix = "SLIMFAAS_"
 
-// config holds the settings that this program itself needs. The whole environment is also passed on to edge,
-// queue and scaler.
+// config holds the settings that this program itself needs. The whole environment is also passed on to the
+// programs that it starts: edge (the proxy), queue and scaler.
+//
+// A variable's name is envPrefix plus the env tag, or the tag alone with shared:"true". alias lists the names
+// that SlimFaas for .NET, the predecessor of this implementation, uses for the setting.
 type config struct {
 	Log            settings.Log
 	DataDir        string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of everything that is kept: accepted calls, secrets, what users stopped. Mount a volume there."`
@@ -69,8 +72,9 @@ func (c *config) publicPort() (int, error) {
 func (c *config) secretsDir() string      { return filepath.Join(c.DataDir, "secrets") }
 func (c *config) dockerDriverDir() string { return filepath.Join(c.DataDir, "docker-driver") }
 
-// resolveDockerHost returns the DOCKER_HOST for docker-driver. Users often pass the host machine's value,
-// whose socket path does not exist in the container, so it falls back to the mounted socket.
+// resolveDockerHost returns the DOCKER_HOST for docker-driver, the process that talks to the Docker engine on
+// the scaler's behalf. Users often pass the host machine's value, whose socket path does not exist in the
+// container, so it falls back to the mounted socket.
 func (c *config) resolveDockerHost() (host string, err error) {
 	path, isSocket := strings.CutPrefix(c.DockerHost, "unix://")
 	if c.DockerHost != "" && !isSocket {
@@ -98,6 +102,7 @@ var dotnetSettingsReadElsewhere = []string{
 // loadConfig reads the environment. The warnings name settings of SlimFaas for .NET that no program here
 // reads.
 func loadConfig(environ []string) (cfg config, warnings []string, err error) {
+	// settings.Load warns about .NET settings that config lacks, so hide those that other programs read.
 	filteredEnviron := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
 		return slices.ContainsFunc(dotnetSettingsReadElsewhere, func(other string) bool {

@@ -22,7 +22,8 @@ const (
 	defaultStreamInterval = 100 * time.Millisecond
 )
 
-// demoServer holds the state of the demo function.
+// demoServer holds the state of the demo function, a sample HTTP service that runs behind SlimFaas in
+// examples and tests.
 type demoServer struct {
 	shutdownCtx  context.Context // done after SIGTERM, which ends the streams
 	slimfaasURL  string
@@ -203,8 +204,9 @@ func (d *demoServer) listEvents(w http.ResponseWriter, _ *http.Request) {
 	respondJSON(w, http.StatusOK, body)
 }
 
-// serveCallbackLater responds to an async call with 202, and reports the result to SlimFaas after ?ms=
-// milliseconds. ?result=error reports a failure.
+// serveCallbackLater responds with 202 to an async call, a request that SlimFaas delivers from its queue, and
+// reports the result to SlimFaas after ?ms= milliseconds. ?result=error reports a failure. The header
+// SlimFaas-Element-Id identifies the queued call.
 func (d *demoServer) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 	id := r.Header.Get("SlimFaas-Element-Id")
 	if id == "" || d.slimfaasURL == "" {

@@ -17,10 +17,12 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 )
 
-// up runs the stack in the foreground. The first SIGINT, SIGTERM or SIGHUP stops it gracefully, and the
-// second immediately.
+// up runs the stack (SlimFaas and everything that m declares) in the foreground. The first SIGINT, SIGTERM or
+// SIGHUP stops it gracefully, and the second immediately.
 func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
-	// An empty binDir makes the supervisor run this executable as the edge, queue and scaler.
+	// SlimFaas consists of three programs: edge (the proxy), queue and scaler. With SameDirectory they are
+	// separate executables next to this one. Otherwise binDir is empty, and this executable acts as each of
+	// them.
 	binDir := ""
 	if o.programSource == SameDirectory {
 		executable, err := os.Executable()

@@ -23,9 +23,11 @@ func NewInit(environ []string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("finding this folder: %w", err)
 			}
-			a, err := detectApplication("", dir, args, environ)
+			// The empty name keeps the detected function name. args, if any, replace the detected start
+			// command.
+			app, err := detectApplication("", dir, args, environ)
 			if err == nil {
-				err = saveManifest(dir, a)
+				err = saveManifest(dir, app)
 			}
 			if err == nil {
 				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", local.DefaultFile)

@@ -16,7 +16,7 @@ type metadata struct {
 	Labels, Annotations map[string]string
 }
 
-// workload is a Deployment or StatefulSet that is a function.
+// workload is a Deployment or StatefulSet that is annotated as a function, a service that SlimFaas scales.
 type workload struct {
 	line            int // where the object starts in its file
 	name, namespace string
@@ -68,9 +68,11 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 		r.addWarning(n.Line, name, function.UnscalableWarning(object.Kind+" "+name))
 		return
 	}
+	// Applying a manifest that sets spec.replicas would override the replica count that SlimFaas chose.
 	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
 		r.addWarning(spec.Replicas.Line, name, function.ReplicasWarning)
 	}
+	// If a scale-down would delete volumes, SlimFaas refuses it unless an annotation allows the deletion.
 	if warning := function.ExplainScaleDownBlockedByVolumes(annotations); warning != "" &&
 		spec.Retention.WhenScaled.Value == "Delete" {
 		r.addWarning(spec.Retention.WhenScaled.Line, name, warning)

@@ -36,7 +36,8 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	return nil
 }
 
-// describeJob returns a job in the form that scalers read.
+// describeJob returns a job in the form that is published to the scalers, the programs that decide when runs
+// start.
 func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	configuration, err := json.Marshal(j.Configuration)
 	if err != nil { // cannot happen: the configuration holds only strings and numbers
@@ -45,7 +46,7 @@ func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: j.Problems}
 }
 
-// jobPresence tells whether the job of a run is still part of the stack.
+// jobPresence tells whether the job of a run is still among the Runner's jobs.
 type jobPresence int
 
 const (
@@ -95,9 +96,12 @@ func (r *Runner) isStoppingForRemoval(rn *run) bool {
 func (r *Runner) suspendIfJobRemoved(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// deleteAfterExit means that the scaler has dropped the run, so it must not start again.
 	if rn.jobPresence != jobBeingRemoved || rn.deleteAfterExit || r.stopping {
 		return false
 	}
+	// startIfJobPresent marks the run as pending, and starts it only if its job has been added again
+	// meanwhile.
 	rn.stopCh = make(chan struct{})
 	r.startIfJobPresent(rn, r.runStates.Run(rn.name))
 	return true

@@ -9,7 +9,9 @@ import (
 	"testing"
 )
 
-func TestHeldByIgnoresBuildDaemons(t *testing.T) {
+// A build tool may start a daemon among the application's processes. The daemon's ports must not be mistaken
+// for those of the application.
+func TestSocketsHeldByIgnoresBuildDaemons(t *testing.T) {
 	t.Parallel()
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -21,13 +23,13 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	all, err := ListListeners()
+	listeners, err := ListListeners()
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, _ := FindListenerOnPort(listener.Addr().(*net.TCPAddr).Port, all)
+	socket, _ := FindListenerOnPort(listener.Addr().(*net.TCPAddr).Port, listeners)
 
-	for mainClass, want := range map[string]bool{
+	for mainClass, wantHeld := range map[string]bool{
 		"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false,
 	} {
 		// The child inherits the socket. mainClass becomes its $0, and so appears in its command line.
@@ -39,8 +41,8 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = bufio.NewReader(stdout).ReadString('\n')
-		if got := slices.Contains(SocketsHeldBy([]int{cmd.Process.Pid}, all), socket); got != want {
-			t.Errorf("%s: held is %v, want %v", mainClass, got, want)
+		if got := slices.Contains(SocketsHeldBy([]int{cmd.Process.Pid}, listeners), socket); got != wantHeld {
+			t.Errorf("%s: held is %v, want %v", mainClass, got, wantHeld)
 		}
 		stdin.Close()
 		_ = cmd.Wait() // read fails at the end of its input

@@ -5,11 +5,11 @@ import "fmt"
 // DescribeListener returns "name (pid n)" for the process that listens on a TCP port, or "" if none is
 // visible to this user.
 func DescribeListener(port int) string {
-	all, err := ListListeners()
+	listeners, err := ListListeners()
 	if err != nil {
 		return ""
 	}
-	if socket, ok := FindListenerOnPort(port, all); ok {
+	if socket, ok := FindListenerOnPort(port, listeners); ok {
 		if pid, name := FindOwner(socket); pid != 0 {
 			return fmt.Sprintf("%s (pid %d)", name, pid)
 		}

@@ -11,8 +11,11 @@ import (
 	"testing"
 )
 
+// avoidNone is a filter for AssignPorts that excludes no port.
 func avoidNone(int) bool { return false }
 
+// mustReserveBlock reserves a Block, the range of ports of one stack (a running local installation of
+// SlimFaas), until the test ends. The hash of name selects the block that is tried first.
 func mustReserveBlock(t *testing.T, name string) *Block {
 	t.Helper()
 	block, err := ReserveBlock(name)
@@ -38,7 +41,8 @@ func TestRunningStacksGetDifferentBlocks(t *testing.T) {
 	}
 }
 
-// The lock directory lies in the temporary directory, where any user could have created it first.
+// Blocks are reserved with lock files. Their directory lies in the temporary directory, where any user could
+// have created it first.
 func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 	name := "slimfaas-ports-" + strconv.Itoa(os.Getuid())
 	for description, prepare := range map[string]func(dir string) error{
@@ -64,7 +68,7 @@ func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 	}
 }
 
-func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
+func TestAssignPortsKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	requests := []Request{
@@ -122,7 +126,7 @@ func TestBusyErrorNamesPortAndProcess(t *testing.T) {
 	}
 }
 
-func TestChooseSkipsAvoidedPorts(t *testing.T) {
+func TestAssignPortsSkipsAvoidedPorts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
@@ -137,19 +141,19 @@ func TestChooseSkipsAvoidedPorts(t *testing.T) {
 	}
 }
 
-// Nothing listens on the allocated ports, so only the file locks keep the two ranges apart.
-func TestOverlappingRangesNeverAllocateSamePort(t *testing.T) {
+// Nothing listens on the allocated ports, so only the per-port file locks keep the two allocators apart.
+func TestOverlappingAllocatorsNeverAllocateSamePort(t *testing.T) {
 	t.Parallel()
 	_, high := stackPortRange()
 	first, second := NewAllocator(high-19, high), NewAllocator(high-19, high)
 	seen := map[int]bool{}
 	for i := range 8 {
-		for _, r := range []*Allocator{first, second} {
-			port, err := r.Allocate()
+		for _, allocator := range []*Allocator{first, second} {
+			port, err := allocator.Allocate()
 			if err != nil {
 				t.Skipf("the machine uses this range: %v", err)
 			}
-			defer r.Release(port)
+			defer allocator.Release(port)
 			if seen[port] {
 				t.Errorf("port %d is given to two functions, after %d", port, i)
 			}
@@ -158,49 +162,50 @@ func TestOverlappingRangesNeverAllocateSamePort(t *testing.T) {
 	}
 }
 
-func TestRangeAllocatesPopularPortsLast(t *testing.T) {
+// 8080 and 8081 are default ports of common applications, and are left to them as long as possible.
+func TestAllocatorUsesCommonDefaultPortsLast(t *testing.T) {
 	t.Parallel()
-	r := NewAllocator(8079, 8081)
-	first, err := r.Allocate()
+	allocator := NewAllocator(8079, 8081)
+	first, err := allocator.Allocate()
 	if err != nil {
 		t.Skipf("the machine uses this range: %v", err)
 	}
-	defer r.Release(first)
+	defer allocator.Release(first)
 	if first != 8079 && isFree(8079) {
 		t.Errorf("the first port is %d", first)
 	}
-	if second, err := r.Allocate(); err == nil {
-		r.Release(second)
+	if second, err := allocator.Allocate(); err == nil {
+		allocator.Release(second)
 	} else if isFree(8080) {
 		t.Errorf("8080 is not given where nothing else is left: %v", err)
 	}
 }
 
-func TestRangeCyclesBeforeReusingPort(t *testing.T) {
+func TestAllocatorCyclesBeforeReusingPort(t *testing.T) {
 	t.Parallel()
 	low, _ := stackPortRange()
-	r := NewAllocator(low, low+3)
+	allocator := NewAllocator(low, low+3)
 	seen := map[int]bool{}
 	for range 3 {
-		port, err := r.Allocate()
+		port, err := allocator.Allocate()
 		if err != nil {
 			t.Skipf("the machine uses this range: %v", err)
 		}
-		r.Release(port)
+		allocator.Release(port)
 		if seen[port] {
 			t.Errorf("port %d came back at once", port)
 		}
 		seen[port] = true
 	}
-	if len(r.allocated) > 0 {
-		t.Fatalf("released ports are still allocated: %v", r.allocated)
+	if len(allocator.allocated) > 0 {
+		t.Fatalf("released ports are still allocated: %v", allocator.allocated)
 	}
 	for range 4 {
-		if _, err := r.Allocate(); err != nil {
+		if _, err := allocator.Allocate(); err != nil {
 			t.Skipf("the machine uses this range: %v", err)
 		}
 	}
-	if _, err := r.Allocate(); err == nil {
+	if _, err := allocator.Allocate(); err == nil {
 		t.Error("a fifth port of four was handed out")
 	}
 }

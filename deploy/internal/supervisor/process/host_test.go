@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-var testManager *Manager // one per program: it reaps every child
+var testManager *Manager // shared by all tests, because a Manager reaps every child of the program
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
@@ -91,8 +91,10 @@ func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 		Name: "ignores", Dir: t.TempDir(), GracePeriod: 200 * time.Millisecond,
 		Argv: []string{"sh", "-c", "trap '' TERM; echo set; while true; do sleep 1; done"},
 	})
+	// The script prints "set" once its trap is installed.
 	waitForLog(t, p.Name, "set")
 	startedAt := time.Now()
+	// Without a channel that forces the stop, Stop waits for the whole grace period.
 	p.Stop(nil)
 	if elapsed := time.Since(startedAt); elapsed < 200*time.Millisecond || elapsed > 5*time.Second ||
 		p.ExitDescription() != "killed by signal: killed" {
@@ -115,6 +117,8 @@ func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 	t.Parallel()
 	p := startCommand(t, "named", "sleep", "1000")
 	path := filepath.Join(testManager.opts.PidDir, p.Name+".pid")
+	// startTicks is the start time that the kernel recorded. It distinguishes processes that had the same
+	// pid.
 	pid, startTicks, err := readPidFile(path)
 	if err != nil || pid != p.PID || startTicks != p.StartTicks() || startTicks == 0 || !isAlive(pid, startTicks) ||
 		isAlive(pid, startTicks+1) {
@@ -192,6 +196,7 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 	p := startCommand(t, "family", "sh", "-c", "sleep 1001 & setsid sleep 1002 & (setsid sleep 1003 &) ; echo set; wait")
 	waitForLog(t, p.Name, "set")
 	other := startCommand(t, "unrelated", "sleep", "1001")
+	// With scanAll, TreePIDs examines every process on the machine.
 	for _, scanAll := range []bool{false, true} {
 		var found []string
 		testkit.Eventually(t, 10*time.Second, "the tree has three sleep processes", func() bool {
@@ -212,8 +217,9 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 			t.Errorf("thorough %v: found sleeps %v", scanAll, found)
 		}
 	}
-	if state, name := ReadMark(other.PID); state != testManager.opts.StateDir || name != other.Name {
-		t.Errorf("started by %s as %s", state, name)
+	// The Manager marks each process with environment variables that hold the state directory and its name.
+	if stateDir, name := ReadMark(other.PID); stateDir != testManager.opts.StateDir || name != other.Name {
+		t.Errorf("started by %s as %s", stateDir, name)
 	}
 }
 

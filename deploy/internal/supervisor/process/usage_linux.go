@@ -26,6 +26,7 @@ func (p *Process) Usage() (memoryBytes int64, cpuTime time.Duration, err error) 
 			memoryBytes, cpuTime = memoryBytes+pss, cpuTime+info.cpuTime+info.childCPUTime
 		}
 	}
+	// startTicks, the start time of p, distinguishes it from a later process with the same pid.
 	if !isAlive(p.PID, p.startTicks) {
 		return 0, 0, fmt.Errorf("measuring %s: %w", p.Name, os.ErrProcessDone)
 	}

@@ -26,9 +26,14 @@ const (
 	portConflicted // another program has the port that the process needs
 )
 
-// monitor tracks the address and the readiness of one process of a replica, or of the external process behind
-// a debugUrl. It never publishes an address before the process listens on it.
+// monitor tracks the address and the readiness of one process of a replica, or of the process that the user
+// runs at the manifest's debugUrl. It publishes both, which means reporting them to the rest of SlimFaas, but
+// never an address before the process listens on it.
+//
+// The expected port is the one in the annotation SlimFaas/Port, or else the one passed in $PORT. A process
+// may ignore it and listen elsewhere.
 type monitor struct {
+	// fleet runs all functions, and workload is the function to which replica belongs.
 	fleet    *Fleet
 	workload *workload
 	replica  *replica
@@ -39,7 +44,7 @@ type monitor struct {
 	portReason       string // explains to the user why the port differs from $PORT
 	addressPublished bool
 
-	// These are set only for a process that the fleet started.
+	// These are set only for a process that the fleet started, and not for a debugUrl.
 	listeners    *listenerTracker
 	portSelector portSelector
 	processDone  <-chan struct{}
@@ -57,7 +62,9 @@ type monitor struct {
 	lastProblem        string // the startup problem that was published last
 	startProblemLogged bool
 
-	// servesDirectlyByPort caches the results of servesDirectly.
+	// servesDirectlyByPort caches whether the function itself accepts the connections on a port. The
+	// alternative is a forwarder, such as a container engine, which accepts them even before the function
+	// listens.
 	servesDirectlyByPort map[int]bool
 }
 
@@ -110,6 +117,8 @@ func (m *monitor) run() monitorResult {
 			var port int
 			now := time.Now()
 			host, port, err = m.findAddress(now)
+			// Without a configured health check, the default path /health is tried. A port that seems not to
+			// speak HTTP is spared the probe, and its last error is reused.
 			if port != 0 && m.health.usesDefaultPath {
 				err = m.health.protocolByPort[port].cachedError(now)
 			}
@@ -143,6 +152,8 @@ func (m *monitor) run() monitorResult {
 
 // isReadyWithoutProbe reports whether a listening socket is enough to consider the process ready.
 func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
+	// A check without a Path only connects. That adds nothing once the socket is known, unless the check has
+	// its own Port or the socket belongs to a forwarder.
 	return m.health.check.None || m.listeners != nil && m.candidateSocket.Port == 0 &&
 		m.health.nextCheck(now).Path == "" &&
 		m.health.check.Port == 0 && !m.needsForwarderProbe()
@@ -169,6 +180,8 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	if m.port != 0 { // the process listens elsewhere, but may still open the expected port
 		portToWatch = m.portSelector.expectedPort()
 	}
+	// The socket list may be delay/2 old. Once the start is overdue, the last argument extends the search to
+	// processes that a system service started on behalf of this one.
 	ownSockets, otherSockets, err := m.listeners.scan(delay/2, portToWatch,
 		m.port == 0 && now.Sub(m.health.notReadySince) > problemReportDelay)
 	if err != nil { // sockets cannot be listed, so assume the expected port
@@ -178,6 +191,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	choice := m.portSelector.selectSocket(now, ownSockets)
 	if choice.socket.Port == 0 {
 		if socket, ok := m.listeners.findForwarderSocket(m.portSelector.expectedPort(), otherSockets, now); ok {
+			// A forwarder's socket counts as confirmed without a probe.
 			choice = portChoice{socket, true}
 		}
 	}
@@ -245,6 +259,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 		return h.check.Period, false
 	}
 	if socket := m.candidateSocket; socket.Port != 0 && !errors.Is(err, errNotListening) {
+		// Move on to the next socket of the process if this one is not the application's.
 		if !looksLikeAppPort(err) {
 			m.portSelector.candidateIndex++
 			return earlyStartupProbeInterval, false
@@ -368,6 +383,7 @@ func (m *monitor) diagnoseNoPort(now time.Time) string {
 		return m.noPortDiagnosis
 	}
 	m.diagnosedAt, m.noPortDiagnosis = now, problemNoPort
+	// Accept a socket list up to a second old, and search all ports (0) and all processes (true).
 	ownSockets, _, err := m.listeners.scan(time.Second, 0, true)
 	if err != nil {
 		return m.noPortDiagnosis

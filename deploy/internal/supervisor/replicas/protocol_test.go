@@ -22,6 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// protocolEvidence decides from probe results whether a port speaks HTTP. A forwarder, such as a container
+// engine, accepts connections on the application's behalf, so it proves nothing when it closes them.
 func TestProtocolEvidence(t *testing.T) {
 	t.Parallel()
 	closed, timeout, busy := probe.ErrClosed, context.DeadlineExceeded, &probe.StatusError{Code: 503}
@@ -50,12 +52,13 @@ func TestProtocolEvidence(t *testing.T) {
 	}
 }
 
-func TestClosingServerGetsFewProbes(t *testing.T) {
+func TestServerThatClosesConnectionsGetsFewProbes(t *testing.T) {
 	t.Parallel()
 	var evidence protocolEvidence
 	startedAt := time.Unix(0, 0)
 	now, probes := startedAt, 0
 	for ; !evidence.notHTTP; now = now.Add(earlyStartupProbeInterval) {
+		// cachedError is nil when the port may be probed again.
 		if evidence.cachedError(now) == nil {
 			probes++
 			evidence.record(now, probe.ErrClosed, true)
@@ -69,7 +72,7 @@ func TestClosingServerGetsFewProbes(t *testing.T) {
 	}
 }
 
-func TestDefaultPathIsRequestedRarely(t *testing.T) {
+func TestDefaultHealthPathIsRequestedRarely(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
 	h := &healthState{
@@ -92,8 +95,11 @@ func TestDefaultPathIsRequestedRarely(t *testing.T) {
 	expectProbePath("after a failure", time.Second, "/health")
 }
 
-// testServerScript is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to LOG for
-// each HTTP request. Port 0 is the one in PORT. With FILE, the port is opened once that file exists.
+// testServerScript is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to
+// LOG for each HTTP request. Port 0 is the one in $PORT. With FILE, the port is opened once that file exists.
+//
+// BEHAVIOUR is "http" (respond with 200), "greet" (send a banner, like an SMTP server), "close" (close the
+// connection without a response) or "silent" (keep it open without a response).
 const testServerScript = `
 import os, socket, sys, threading, time
 def serve(c, port, kind):
@@ -119,17 +125,20 @@ func startWithoutHealthCheck(t *testing.T, command []string, configure func(*man
 		t.Skipf("this test needs %s: %v", command[0], err)
 	}
 	fixture := newFixture(t, func(f *manifest.Function, o *Options) {
+		// Guessed means that no health check is configured, so /health is tried.
 		f.Command, f.Guessed = command, true
 		o.StartupHistory = LoadStartupHistory(filepath.Join(t.TempDir(), "habits.json"), o.Log)
 		if configure != nil {
 			configure(f)
 		}
 	})
+	// The arguments are the replica count and the scaler's epoch (its fencing token).
 	fixture.scale(1, 1)
 	return fixture
 }
 
-// startTestServer runs testServerScript and returns a function that counts its HTTP requests.
+// startTestServer runs testServerScript and returns a function that counts its HTTP requests. Each listener
+// has the form PORT:BEHAVIOUR[:FILE].
 func startTestServer(
 	t *testing.T, configure func(*manifest.Function), listeners ...string,
 ) (*fleetFixture, func() int) {
@@ -168,7 +177,7 @@ func reservePort(t *testing.T) int {
 	return port
 }
 
-func TestOtherProtocolsBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
+func TestNonHTTPServersBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 	t.Parallel()
 	for kind, maxRequests := range map[string]int{"greet": 1, "close": 10} {
 		for _, portSource := range []string{"PORT", "discovered", "annotation"} {
@@ -183,6 +192,7 @@ func TestOtherProtocolsBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 						f.Spec.Port = port
 					}
 				}, fmt.Sprintf("%d:%s", port, kind))
+				// "0" is the index of the only replica.
 				fixture.waitFor("ready", exactlyReady("0"))
 				testkit.Eventually(t, 10*time.Second, "a request is logged", func() bool { return countRequests() > 0 })
 				firstStartRequests := countRequests()
@@ -261,6 +271,7 @@ func TestUnreadyServerGetsTCPHint(t *testing.T) {
 	}
 }
 
+// An application with one handler for all paths does real work for each request to /health.
 func TestCatchAllHandlerIsProbedOnce(t *testing.T) {
 	t.Parallel()
 	fixture, countRequests := startTestServer(t, func(f *manifest.Function) {
@@ -276,7 +287,7 @@ func TestCatchAllHandlerIsProbedOnce(t *testing.T) {
 }
 
 // A container engine accepts and closes connections until the application listens, at every start.
-func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
+func TestForwarderIsNotReadyWhileItClosesConnections(t *testing.T) {
 	t.Parallel()
 	port, started := reservePort(t), filepath.Join(t.TempDir(), "started")
 	fixture := startWithoutHealthCheck(t, []string{"sh", "-c", "touch " + started + "; exec sleep 1000"}, func(
@@ -313,6 +324,8 @@ func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
 	}
 }
 
+// The port forwarder of a rootless container engine can be a descendant of the function's process, so it is
+// recognized by its name, here Podman's rootlessport. Its closed connections must not make the replica ready.
 func TestRootlessEnginesAreForwarders(t *testing.T) {
 	t.Parallel()
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()

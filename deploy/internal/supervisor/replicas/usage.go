@@ -19,8 +19,9 @@ func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	defer f.mu.Unlock()
 	sources := []localapi.Consumer{componentUsageSource(os.Getpid())}
 	for _, c := range f.publisher.Components() {
+		// The prefix "process-" marks the user's own entries under "processes" in the manifest, which are
+		// skipped.
 		if c.Alive && !strings.HasPrefix(c.Name, "process-") {
-			// skip the user's own entries under "processes" in the manifest
 			sources = append(sources, componentUsageSource(c.PID))
 		}
 	}
@@ -38,8 +39,8 @@ func componentUsageSource(pid int) localapi.Consumer {
 	return newUsageSource(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
 }
 
-// newUsageSource wraps readUsage, which returns the memory in bytes and the total CPU time. function is empty
-// for SlimFaas' own processes.
+// newUsageSource wraps readUsage, which returns the memory in bytes and the total CPU time. id distinguishes
+// the process from earlier and later ones. function is empty for SlimFaas' own processes.
 func newUsageSource(id, function string, readUsage func() (int64, time.Duration, error)) localapi.Consumer {
 	return localapi.Consumer{ID: id, Function: function, Read: func(context.Context) (localapi.Reading, error) {
 		memoryBytes, cpuTime, err := readUsage()
