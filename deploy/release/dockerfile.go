@@ -27,7 +27,8 @@ import (
 // and set configuration. The Dockerfile thus stays the only description of the images, and a release needs no
 // Docker.
 type imageBuilder struct {
-	stages    []instructions.Stage
+	stages []instructions.Stage
+	// createdAt is the timestamp of every image, layer and file, so that a build is reproducible.
 	createdAt time.Time
 	layers    map[[sha256.Size]byte]v1.Layer // by content hash, so that images share layers
 }
@@ -170,8 +171,8 @@ func (b *imageBuilder) layersForCopy(
 	return layers, nil
 }
 
-// entriesForCopy returns the entries that copying source creates: the file itself, or the contents of a
-// directory.
+// entriesForCopy returns the tar entries that copying source to destDir creates: the file itself, or the
+// contents of a directory. ownerID is both their user ID and their group ID.
 func entriesForCopy(source, destDir string, ownerID int) (entries []archiveEntry, err error) {
 	info, err := os.Stat(source)
 	if err != nil {

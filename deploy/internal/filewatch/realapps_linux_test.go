@@ -20,7 +20,7 @@ type realApp struct {
 	dependencyCheck string // shell command that fails if a dependency is not installed
 	files           map[string]string
 	setupCommand    string // shell command that runs before watching starts
-	serverCommand   string // listens on $PORT
+	serverCommand   string // listens on $PORT; a trailing "; :" keeps the shell alive as the server's parent
 }
 
 var realApps = map[string]realApp{
@@ -92,6 +92,7 @@ require('node:http').createServer((req, res) => {
 // saves, which happen close in time to requests.
 func TestRealApplications(t *testing.T) {
 	rounds := 3
+	// SLIMFAAS_FULL selects the long version of a test.
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		rounds = 100
 	}
@@ -102,6 +103,8 @@ func TestRealApplications(t *testing.T) {
 				t.Skipf("`%s` fails here", app.dependencyCheck)
 			}
 			var shellPID atomic.Int64
+			// p is a temporary directory to watch. A report is the path of a file that Watch considers
+			// changed by the user.
 			p := newProject(t, app.files)
 			p.runShell(app.setupCommand)
 			p.outputLog = filepath.Join(t.TempDir(), "output")
@@ -113,6 +116,8 @@ func TestRealApplications(t *testing.T) {
 			p.startWatch(func() []int { return []int{int(shellPID.Load())} }) // a shell, which starts the others
 			port := freePort(t)
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.serverCommand)
+			// An empty PYTHONDONTWRITEBYTECODE lets Python write its bytecode caches, whatever the test
+			// inherited.
 			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 			pipe := struct{ io.Writer }{out} // hides the file, so that the output goes through a pipe as under a supervisor
@@ -131,31 +136,31 @@ func TestRealApplications(t *testing.T) {
 			}()
 			url := "http://127.0.0.1:" + port
 			testkit.Eventually(t, 6*reportTimeout, "the application answers", func() bool { return httpGet(t, url) == nil })
-			ignoredCount, detectedCount := 0, 0
+			ignoredRequests, detectedSaves := 0, 0
 			falseReports := p.drainReports() // reports during startup count as one misclassified request
 			if len(falseReports) > 0 {
-				ignoredCount--
+				ignoredRequests--
 			}
 			for i := range rounds {
 				if err := httpGet(t, url); err != nil {
 					t.Fatal(err)
 				}
 				if reported := p.drainReports(); len(reported) == 0 {
-					ignoredCount++
+					ignoredRequests++
 				} else {
 					falseReports = append(falseReports, reported...)
 				}
 				name := []string{"views.py", "settings.json", "notes"}[i%3]
 				p.write(name, fmt.Sprint("version ", i))
 				if reported := p.waitForReports(); len(reported) == 1 && reported[0] == name {
-					detectedCount++
+					detectedSaves++
 				}
 			}
 			t.Logf(
 				"ignored the writes of %d of %d requests (falsely reported: %q), and detected %d of %d saves by the user",
-				ignoredCount, rounds, falseReports, detectedCount, rounds,
+				ignoredRequests, rounds, falseReports, detectedSaves, rounds,
 			)
-			if tolerance := max(1, rounds/20); rounds-ignoredCount > tolerance || rounds-detectedCount > tolerance {
+			if tolerance := max(1, rounds/20); rounds-ignoredRequests > tolerance || rounds-detectedSaves > tolerance {
 				t.Error("too many changes were misclassified")
 			}
 		})

@@ -40,7 +40,7 @@ type node struct {
 	line     int
 	kind     nodeKind
 	text     string  // the value of a scalar
-	isSecret bool    // text came from a variable, and must never be shown
+	isSecret bool    // text came from a substituted variable, and must never be shown
 	items    []*node // the elements of a list
 	fields   []field // the keys of a mapping, in file order
 }
@@ -117,6 +117,7 @@ func parse(path, content string) (*node, []Problem) {
 	if len(document.Content) == 0 {
 		return nil, l.problems
 	}
+	// root is the schema of the whole manifest.
 	return l.convertNode(document.Content[0], root, "", 0), l.problems
 }
 
@@ -151,9 +152,9 @@ func readFileWithLimit(path string) (string, error) {
 	return string(content), nil
 }
 
-// convertNode converts a YAML node, and checks its kind and keys against the schema s. keyPath is the node's
-// dotted path, for error messages. It returns nil if the node is unusable.
-func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, depth int) *node {
+// convertNode converts a YAML node, and checks its kind and keys against schema, the shape that this value
+// must have. keyPath is the node's dotted path, for error messages. It returns nil if the node is unusable.
+func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath string, depth int) *node {
 	l.nodeCount++
 	if l.nodeCount > maxNodes || depth > maxDepth {
 		if l.nodeCount == maxNodes+1 || depth > maxDepth {
@@ -175,7 +176,7 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, 
 		n.kind = scalar
 		if yamlNode.Tag == "!!null" {
 			n.kind = null
-			return n // `null` is allowed for any key, and removes it
+			return n // `null` is allowed for any key; merge then removes the key
 		}
 	case yaml.SequenceNode:
 		n.kind = list
@@ -185,8 +186,8 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, 
 		l.addProblem(yamlNode.Line, keyPath, "cannot be understood")
 		return nil
 	}
-	if n.kind != s.kind && !(s.allowScalar && n.kind == scalar) {
-		l.addProblem(yamlNode.Line, keyPath, "must be %v, found %v", s.kind, n.kind)
+	if n.kind != schema.kind && !(schema.allowScalar && n.kind == scalar) {
+		l.addProblem(yamlNode.Line, keyPath, "must be %v, found %v", schema.kind, n.kind)
 		return nil
 	}
 	switch n.kind {
@@ -197,23 +198,24 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, 
 			}
 		}
 	case mapping:
-		l.convertMapping(n, yamlNode, s, keyPath, depth)
+		l.convertMapping(n, yamlNode, schema, keyPath, depth)
 	}
 	return n
 }
 
 // convertMapping adds the keys of yamlNode to n. Unknown and duplicate keys are reported and skipped.
-func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, keyPath string, depth int) {
+func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, schema *shape, keyPath string, depth int) {
 	lineByKey := map[string]int{}
 	for i := 0; i+1 < len(yamlNode.Content); i += 2 {
 		keyNode := yamlNode.Content[i]
-		name, valueShape := keyNode.Value, s.valueShape
+		name, valueShape := keyNode.Value, schema.valueShape
+		// A schema with a valueShape accepts any key. One without has a fixed set of keys.
 		if valueShape == nil {
 			var known bool
-			name, valueShape, known = s.lookupField(keyNode.Value)
+			name, valueShape, known = schema.lookupField(keyNode.Value)
 			if !known {
 				l.addProblem(keyNode.Line, joinKeyPath(keyPath, keyNode.Value), "unknown key; known here: %s%s",
-					strings.Join(s.fieldNames(), ", "), s.hintForUnknownKey(keyNode.Value))
+					strings.Join(schema.fieldNames(), ", "), schema.hintForUnknownKey(keyNode.Value))
 				continue
 			}
 		}
@@ -271,8 +273,8 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// merge applies overlay to base. Mappings are merged key by key, `null` removes a key, and any other value
-// replaces the old one.
+// merge applies overlay, the tree of a later manifest file, to base, that of the earlier ones. Mappings are
+// merged key by key, `null` removes a key, and any other value replaces the old one.
 func merge(base, overlay *node) *node {
 	switch {
 	case overlay == nil:

@@ -9,11 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// originAnnotations translates two variables of a project's environment into annotations:
+// corsAndHostAnnotations translates two variables of a project's environment into annotations:
 // EDGE_CORS_ALLOW_ORIGIN, the web origins that may call its functions, and EDGE_OWN_HOSTS, further host names
-// under which SlimFaas is reached. Projects share one edge (the proxy), so these settings have to be attached
-// to the functions.
-func originAnnotations(environ []string) (map[string]string, error) {
+// under which SlimFaas is reached. All projects (the directories in which `slimfaas up` runs) share one edge
+// (the proxy), so these settings have to be attached to the functions.
+func originAnnotations /*→corsAndHostAnnotations*/ (environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {
 		switch name, value, _ := strings.Cut(line, "="); name {
@@ -23,6 +23,7 @@ func originAnnotations(environ []string) (map[string]string, error) {
 			annotations[function.AnnotationOwnHosts] = value
 		}
 	}
+	// With nil, SplitList splits at every comma, semicolon and line break.
 	for _, item := range typed.SplitList(annotations[function.AnnotationOwnHosts], nil) {
 		if _, ok := function.ParseOwnHost(item); !ok {
 			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com",

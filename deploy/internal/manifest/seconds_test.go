@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// Settings that are named in seconds also accept a duration with a unit.
 func TestDurationsAcceptUnits(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("/shop/m.yaml", []byte(`
@@ -30,6 +31,9 @@ jobs:
 	}
 }
 
+// SlimFaas/AsyncPaths applies to requests for a function's own host name, so it normally causes a warning
+// without SlimFaas/Host. In a local stack, which is what a manifest describes, each function gets the host
+// NAME.localhost.
 func TestAsyncPathsNeedNoHostInLocalStack(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("/shop/m.yaml",

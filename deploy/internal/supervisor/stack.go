@@ -1,7 +1,8 @@
-// Package supervisor runs a local stack: the edge, queue and scaler processes (the components) and the user's
-// functions, jobs and processes, all on one machine. It locks the state directory, kills what an earlier run
-// left behind, starts and restarts every process, and stops them in order. It also serves the agent API,
-// through which the scalers start replicas and job runs.
+// Package supervisor runs a local stack: the components of SlimFaas and the user's functions, jobs and
+// processes, all on one machine. The components are the edge (the proxy), the queue (which stores async
+// calls) and the scaler (which decides on replica counts). The supervisor locks the state directory, kills
+// what an earlier run left behind, starts and restarts every process, and stops them in order. It also serves
+// the agent API, through which the scalers start replicas and job runs.
 //
 // A stack either runs one manifest, or accepts clients. A client is a `slimfaas up` command that adds a
 // project directory to the stack for as long as it stays connected.
@@ -47,7 +48,8 @@ type Options struct {
 	Log         *slog.Logger
 
 	// AcceptClients lets clients add projects while the stack runs (wire.LocalPathJoin). The stack then stops
-	// when its last client leaves, and uses the next free port if the manifest's entry port is taken.
+	// when its last client leaves, and uses the next free port if the manifest's entry port (the public port
+	// of the first edge) is taken.
 	AcceptClients bool
 
 	// DockerDriverDir is the directory with the socket of `scaler docker-driver`. Setting it selects the mode
@@ -59,7 +61,7 @@ type Options struct {
 
 // Run runs the stack until ctx is done, and returns when all of its processes have exited.
 func Run(ctx context.Context, o Options) (err error) {
-	programs, err := findPrograms(o.BinDir)
+	executables, err := findPrograms(o.BinDir)
 	if err != nil {
 		return err
 	}
@@ -75,12 +77,13 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := prepareStateDir(state, o); err != nil {
 		return err
 	}
-	block, err := ports.ReserveBlock(state.dir)
+	// A block is a range of ports for the components that no other running stack holds.
+	portBlock, err := ports.ReserveBlock(state.dir)
 	if err != nil {
 		return err
 	}
-	defer block.Release() //nolint:errcheck // the lock file holds no data
-	assignedPorts, notes, err := choosePortsWithFallback(state, o, block)
+	defer portBlock.Release() //nolint:errcheck // the lock file holds no data
+	assignedPorts, portNotes, err := choosePortsWithFallback(state, o, portBlock)
 	if err != nil {
 		return err
 	}
@@ -97,8 +100,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	st := newStack(o, state, assignedPorts, processManager, programs)
-	st.clientMessages = notes
+	st := newStack(o, state, assignedPorts, processManager, executables)
+	st.clientMessages = portNotes
 	if o.DockerDriverDir == "" {
 		st.reportDashboardPortFallback()
 	}
@@ -125,6 +128,7 @@ func (s *stack) serve(ctx context.Context, token string) error {
 	defer cancel(nil)
 	s.lifetimeCtx = ctx
 	options := localapi.Options{
+		// Runs serves job runs, and Consumers lists the processes whose memory and CPU usage is measured.
 		Backend: s.fleet, Runs: s.jobRunner, Consumers: s.fleet.UsageSources, Restart: s.handleRestart,
 		Token: token, Name: s.opts.Manifest.Name, URL: s.url, Log: s.opts.Log,
 	}
@@ -134,6 +138,7 @@ func (s *stack) serve(ctx context.Context, token string) error {
 		if err != nil {
 			return err
 		}
+		// Joins handles the clients' requests to add a project.
 		options.Joins = s
 	}
 	listener, err := localapi.Listen(s.plan.stateDir.dir, 0o600)
@@ -163,6 +168,7 @@ func prepareStateDir(state stateDir, o Options) error {
 			return err
 		}
 	}
+	// Nodes is the number of queue processes.
 	if err := state.checkNodeCount(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
@@ -229,8 +235,9 @@ func choosePorts(
 
 // stack is the state of one call of Run.
 type stack struct {
-	opts           Options
-	url            string // the public URL of the first edge
+	opts Options
+	url  string // the public URL of the first edge
+	// plan builds the process spec of each component. A restarter keeps one process running.
 	plan           launchPlan
 	processManager *process.Manager
 	fleet          *replicas.Fleet // the replicas of all functions
@@ -279,6 +286,7 @@ func newStack(
 	if o.DockerDriverDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
+			// WithHost adds NAME.localhost to the function's host names.
 			functions[i] = f.WithHost()
 		}
 	}
@@ -314,9 +322,11 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 		} else if forwarder != nil {
 			wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
 		}
+		// Users still have the internal ports of an earlier release in bookmarks and scripts.
 		s.forwardLegacyPorts(ctx, &wg)
 	}
 	c := s.plan.cluster
+	// The monitor aborts the start, through cancel, if a component keeps failing.
 	s.startupMonitor = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
 		s.plan.stateDir.path("logs"), cancel)
 	if err := s.startAll(); err != nil {

@@ -49,6 +49,7 @@ func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectD
 	var otherProjectDirs []string
 	stoppedAny := false
 	for _, s := range running {
+		// The open file is how stop sees that the session has released its lock, and so has exited.
 		defer s.file.Close()
 		if s.ProjectDir != projectDir && s.WorkingDir != projectDir {
 			otherProjectDirs = append(otherProjectDirs, s.ProjectDir)
@@ -76,6 +77,7 @@ func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectD
 // during the shutdown is copied to out.
 func (s runningSession) stop(ctx context.Context, out io.Writer) error {
 	if s.LogFile != "" {
+		// The copying starts now; the deferred call ends it.
 		defer startCopyingLog(ctx, s.LogFile, out)()
 	}
 	process, err := os.FindProcess(s.pid)

@@ -42,8 +42,9 @@ func (r sessionRegistry) path(pid int, ext string) string {
 	return filepath.Join(string(r), strconv.Itoa(pid)+ext)
 }
 
-// logPath returns the file to which the detached sessions of a project write.
+// logPath returns the file to which the detached sessions (`up -d`) of a project write.
 func (r sessionRegistry) logPath(projectDir string) string {
+	// DedicatedStackDir only serves to derive a name that is unique to the project; no directory is created.
 	return statedir.DedicatedStackDir(string(r), projectDir) + ".log"
 }
 
@@ -54,8 +55,9 @@ func (r sessionRegistry) isReady(pid int) bool {
 		return false
 	}
 	defer file.Close()
-	holder, _ := findLockHolder(file)
-	return holder == pid
+	// The result is the pid of the process that has locked the file, or 0.
+	holderPID, _ := findLockHolder(file)
+	return holderPID == pid
 }
 
 // registration is this process's file in the registry.
@@ -123,6 +125,7 @@ func (r sessionRegistry) listRunning() ([]runningSession, error) {
 		if err != nil {
 			continue // the session has just exited
 		}
+		// pid is 0 if the file is not locked, or if the lock's holder is in another PID namespace.
 		pid, isLocked := findLockHolder(file)
 		s := runningSession{pid: pid, file: file}
 		if pid > 0 && json.NewDecoder(file).Decode(&s.sessionRecord) == nil {

@@ -12,25 +12,28 @@ import (
 )
 
 // checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
-// function lists them in depends_on.
-func (r *Report) checkComposeDependsOn(n *yaml.Node) {
+// function lists them in depends_on. Such a service connects to the function directly, which neither wakes it
+// nor keeps it awake. servicesNode is the value of the Compose file's `services` key.
+func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 	var services map[string]struct {
 		Image     string
 		Labels    yaml.Node
 		DependsOn yaml.Node `yaml:"depends_on"`
 	}
-	if n.Decode(&services) != nil {
+	if servicesNode.Decode(&services) != nil {
 		return // leave it to Compose to report the malformed file
 	}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		dependent := services[name]
 		labels := decodeStringMap(&dependent.Labels)
+		// Labels mark a service as a function or a job. Those and SlimFaas's own containers are exempt.
 		if function.IsFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(dependent.Image) {
 			continue
 		}
 		for _, dependencyName := range slices.Sorted(maps.Keys(decodeStringMap(&dependent.DependsOn))) {
 			dependency := services[dependencyName]
 			dependencyLabels := decodeStringMap(&dependency.Labels)
+			// Problems are ignored here: the spec is usable anyway, with defaults in place of invalid values.
 			spec, _ := function.Parse(dependencyName, dependencyLabels)
 			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
 				r.addWarning(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))

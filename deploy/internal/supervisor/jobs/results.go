@@ -7,13 +7,15 @@ import (
 )
 
 // The result of a run (one execution of a job) is written to a file before it is published to the scaler, and
-// kept until the scaler deletes the run. Otherwise a run that finishes while the supervisor is stopping would
-// be repeated after the next start, because the queue never received its result.
+// kept until the scaler deletes the run. The scaler passes the result on to the queue, which repeats a run
+// whose result it never received. Without the file, that would happen to a run that finishes while the
+// supervisor is stopping.
 
 // publishResult publishes the end of a run. hasOutcome is true if the run succeeded, used up its retries or
 // exceeded its deadline, and false if it was stopped from outside. An outcome is stored first, so that the
 // run is not repeated after a restart.
 func (r *Runner) publishResult(rn *run, hasOutcome bool, update func(*wire.LocalRun)) {
+	// Start from a copy of the run's last published state.
 	finished := r.runStates.Run(rn.name)
 	update(&finished)
 	finished.EndedUnixMs = time.Now().UnixMilli()
@@ -25,6 +27,7 @@ func (r *Runner) publishResult(rn *run, hasOutcome bool, update func(*wire.Local
 	}
 	r.updateRun(rn, func(state *wire.LocalRun) { *state = finished })
 	r.mu.Lock()
+	// If the scaler deleted the run in the meantime, the result saved above would otherwise stay on disk.
 	deleted := r.runs[finished.Name] != rn
 	r.mu.Unlock()
 	if deleted {
@@ -48,6 +51,7 @@ func (r *Runner) loadResults() {
 	}
 	for _, result := range results {
 		r.runs[result.Name] = &run{name: result.Name, jobName: result.Job, stopCh: make(chan struct{})}
+		// Adopt records the state without sending an event; watches that start later see it.
 		r.runStates.Adopt(result)
 	}
 }

@@ -13,7 +13,8 @@ import (
 )
 
 // ListListeners returns the listening sockets that this user can see, as reported by lsof. Only the output of
-// lsof is used, because process.Manager may reap it before its exit status can be read here.
+// lsof is used, because process.Manager, which reaps every child of this program, may collect the exit status
+// first.
 func ListListeners() ([]Socket, error) {
 	out, err := exec.Command("lsof", "-nP", "-iTCP", "-sTCP:LISTEN", "-FpuLftdn").Output()
 	if err != nil && len(out) == 0 { // lsof also fails if nothing listens
@@ -27,8 +28,9 @@ func ListListeners() ([]Socket, error) {
 // MayBeListening always returns true, because macOS has no check that is cheaper than ListListeners.
 func MayBeListening(int) bool { return true }
 
-// parseLsof parses the output of lsof -F. The first letter of each line names a field: 'p' starts a process,
-// and 'f' one of its file descriptors.
+// parseLsof parses the output of lsof -F. The first letter of each line names a field: 'p' starts a process
+// and 'u' is its user ID; 'f' starts one of its file descriptors, 't' is the address family and 'n' the
+// host:port.
 func parseLsof(out []byte) (all []Socket) {
 	var current Socket
 	var kernelAddress string
@@ -64,6 +66,7 @@ func parseLsof(out []byte) (all []Socket) {
 			if ip, err := netip.ParseAddr(strings.Trim(value[:colon], "[]")); err == nil {
 				socket.IP = ip
 			}
+			// lsof reports no inode for a socket, so the ID is a hash of what identifies it.
 			h := fnv.New64a()
 			_, _ = fmt.Fprint(h, kernelAddress, value, socket.IP) // never fails
 			socket.ID = h.Sum64()
@@ -74,7 +77,7 @@ func parseLsof(out []byte) (all []Socket) {
 }
 
 // SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
-// daemons.
+// daemons such as Gradle's, which would be mistaken for the application's.
 func SocketsHeldBy(pids []int, sockets []Socket) (held []Socket) {
 	for _, s := range sockets {
 		if slices.Contains(pids, s.PID) && !slices.ContainsFunc(held, func(h Socket) bool { return h.ID == s.ID }) &&

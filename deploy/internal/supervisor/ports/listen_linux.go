@@ -24,21 +24,22 @@ func ListListeners() ([]Socket, error) {
 			return nil, err
 		}
 	}
+	// The ID is the socket's inode number, which the kernel assigns in roughly ascending order.
 	slices.SortFunc(all, func(a, b Socket) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
 }
 
-// MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It returns true if the
-// kernel cannot tell. It is about ten times as fast as ListListeners.
+// MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It also returns true if
+// the query fails, so only false is certain. It is about ten times as fast as ListListeners.
 func MayBeListening(port int) bool {
 	// The request is a struct inet_diag_req_v2: family, protocol, state mask, source port and address, and
 	// cookie.
-	request := make([]byte, queryOneSize)
+	request := make([]byte, queryOneRequestSize)
 	request[0], request[1] = unix.AF_INET, unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(request[4:], 1<<stateListen)
 	binary.BigEndian.PutUint16(request[8:], uint16(port))
 	copy(request[12:], []byte{127, 0, 0, 1})
-	binary.NativeEndian.PutUint64(request[queryOneSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
+	binary.NativeEndian.PutUint64(request[queryOneRequestSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
 	found := false
 	err := sockDiag.query(msgTypeQueryOne, 0, request, func([]byte) { found = true })
 	return found || err != nil && !errors.Is(err, unix.ENOENT)
@@ -48,19 +49,19 @@ func MayBeListening(port int) bool {
 // inet_diag_req_v2, all sockets with inet_diag_req, and the response is an inet_diag_msg. The older
 // inet_diag_req returns IPv4 and IPv6 sockets in one response, which halves the time.
 const (
-	msgTypeQueryOne  = unix.SOCK_DIAG_BY_FAMILY
-	queryOneSize     = 56
-	msgTypeQueryAll  = 18 // TCPDIAG_GETSOCK
-	queryAllSize     = 60
-	diagStatesOffset = 52 // of idiag_states in inet_diag_req
-	diagResponseSize = 72
-	attrIPv6Only     = 11 // INET_DIAG_SKV6ONLY
-	stateListen      = 10 // TCP_LISTEN
-	stateEstablished = 1  // TCP_ESTABLISHED
+	msgTypeQueryOne     = unix.SOCK_DIAG_BY_FAMILY
+	queryOneRequestSize = 56
+	msgTypeQueryAll     = 18 // TCPDIAG_GETSOCK
+	queryAllRequestSize = 60
+	diagStatesOffset    = 52 // of idiag_states in inet_diag_req
+	diagResponseSize    = 72
+	attrIPv6Only        = 11 // INET_DIAG_SKV6ONLY
+	stateListen         = 10 // TCP_LISTEN
+	stateEstablished    = 1  // TCP_ESTABLISHED
 )
 
 func listListenersFromNetlink() (all []Socket, err error) {
-	request := make([]byte, queryAllSize)
+	request := make([]byte, queryAllRequestSize)
 	request[0] = unix.AF_INET
 	binary.NativeEndian.PutUint32(request[diagStatesOffset:], 1<<stateListen)
 	err = sockDiag.query(msgTypeQueryAll, unix.NLM_F_DUMP, request, func(msg []byte) {
@@ -92,7 +93,8 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 		d.fd, d.buffer = fd, make([]byte, 32<<10)
 	}
 	d.seq++
-	request := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+queryAllSize)
+	request := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+queryAllRequestSize)
+	// The header is a struct nlmsghdr: length, type, flags and sequence number.
 	binary.NativeEndian.PutUint32(request, uint32(len(request)+len(payload)))
 	binary.NativeEndian.PutUint16(request[4:], msgType)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|flags)
@@ -130,7 +132,8 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 	}
 }
 
-// parseSocket decodes an inet_diag_msg and its attributes.
+// parseSocket decodes an inet_diag_msg and its attributes. The message has the address family at offset 0,
+// the local port at 4, the local address at 8, the user ID at 64 and the inode at 68.
 func parseSocket(m []byte) Socket {
 	s := Socket{
 		Port: int(binary.BigEndian.Uint16(m[4:])), UID: int(binary.NativeEndian.Uint32(m[64:])),
@@ -149,6 +152,7 @@ func parseSocket(m []byte) Socket {
 		if binary.NativeEndian.Uint16(attrs[2:]) == attrIPv6Only && size > unix.SizeofRtAttr {
 			s.IPv6Only = attrs[unix.SizeofRtAttr] != 0
 		}
+		// Attributes are padded to a multiple of 4 bytes.
 		attrs = attrs[min(len(attrs), (size+3)&^3):]
 	}
 	return s

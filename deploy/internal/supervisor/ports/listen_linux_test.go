@@ -11,9 +11,9 @@ import (
 )
 
 // The reported host must be an address on which the socket really accepts connections.
-func TestListeningReportsDialableAddress(t *testing.T) {
+func TestListListenersReportsDialableAddress(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ network, address, host string }{
+	for _, c := range []struct{ network, address, wantDialHost string }{
 		{"tcp4", "127.0.0.1:0", "127.0.0.1"},
 		{"tcp4", "127.0.0.3:0", "127.0.0.3"},
 		{"tcp4", "0.0.0.0:0", "127.0.0.1"},
@@ -36,10 +36,10 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		socket, ok := FindListenerOnPort(port, sockets)
-		if !ok || socket.DialHost() != c.host || socket.UID != os.Getuid() {
+		if !ok || socket.DialHost() != c.wantDialHost || socket.UID != os.Getuid() {
 			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.DialHost())
 		}
-		if MayBeListening(port) != (c.host == "127.0.0.1") {
+		if MayBeListening(port) != (c.wantDialHost == "127.0.0.1") {
 			t.Errorf("%s %s: open at 127.0.0.1: %v", c.network, c.address, MayBeListening(port))
 		}
 		if ownSockets := SocketsHeldBy([]int{os.Getpid()}, sockets); !slices.Contains(ownSockets, socket) {
@@ -71,7 +71,7 @@ func BenchmarkMayBeListening(b *testing.B) {
 	}
 }
 
-func BenchmarkListening(b *testing.B) {
+func BenchmarkListListeners(b *testing.B) {
 	for name, list := range map[string]func() ([]Socket, error){
 		"netlink": listListenersFromNetlink, "tables": listListenersFromProc,
 	} {

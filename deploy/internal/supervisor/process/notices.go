@@ -6,8 +6,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 )
 
-// ReportToUser reports a problem of a function, process or job. It writes to the supervisor's log and to the
-// notices log, which `slimfaas up` shows to the user.
+// ReportToUser reports a problem of owner, which is a function, process or job. It writes to the supervisor's
+// log and to the notices log, a file of messages that `slimfaas up` shows to the user.
 func (m *Manager) ReportToUser(owner notice.Owner, text string) {
 	m.opts.Log.Warn("notice", "about", owner, "text", text)
 	log := m.openLog(notice.LogName)
@@ -15,8 +15,8 @@ func (m *Manager) ReportToUser(owner notice.Owner, text string) {
 	_, _ = log.Write([]byte(notice.Format(owner, text) + "\n")) // Write never fails
 }
 
-// ReportNewWarnings reports those of the warnings that were not in the previous call for the same owner.
-// It is for warnings that recur at every start.
+// ReportNewWarnings reports those of the warnings that were not in the previous call for the same owner. It
+// is for warnings that would otherwise be repeated whenever the owner's process starts.
 func (m *Manager) ReportNewWarnings(owner notice.Owner, warnings []string) {
 	m.mu.Lock()
 	previousWarnings := m.lastWarnings[owner]

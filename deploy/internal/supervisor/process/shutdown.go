@@ -22,6 +22,7 @@ const (
 // Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are
 // still running after Spec.GracePeriod, or when forceStopCh is closed, get SIGKILL.
 func (p *Process) Stop(forceStopCh <-chan struct{}) {
+	// Send signals the supervise goroutine, which does the work and then closes p.done.
 	p.stopRequested.Send()
 	select {
 	case <-p.done:
@@ -44,6 +45,7 @@ func (p *Process) supervise(spec Spec) {
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
 	if t.terminate(spec.GracePeriod) {
 		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.GracePeriod)
+		// Owner is the user's function, process or job that p belongs to, if any.
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
 			p.manager.ReportToUser(spec.Owner, p.killReport)
@@ -54,6 +56,8 @@ func (p *Process) supervise(spec Spec) {
 	case <-p.exited:
 	case <-p.manager.quit: // the process survived SIGKILL, which Manager.Close reports as an error
 	}
+	// p's mark is an environment variable that its descendants inherit. Once the mark is released, the
+	// manager kills any process that still has it.
 	p.manager.releaseMark(p)
 	close(p.done)
 }
@@ -84,6 +88,7 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 		select {
 		case <-t.root.killRequested:
 			return false
+		// Manager.Close has begun, which ends all grace periods.
 		case <-t.root.manager.closing:
 			return false
 		case <-deadline.C:
@@ -105,6 +110,7 @@ func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
 	for pid, recorded := range unsignaled {
 		info, running := t.members[pid]
 		_, hasParent := t.members[info.parentPID]
+		// An equal start time shows that the pid has not been reused.
 		if running && info.startTicks == recorded.startTicks && !hasParent {
 			sendTerm(pid)
 			delete(unsignaled, pid)
@@ -144,6 +150,7 @@ func (t *processTree) refresh() bool {
 			candidates = append(candidates, info)
 		}
 	}
+	// The members are the live candidates that match, and their live descendants.
 	t.members = withDescendants(candidates, func(info procInfo) bool {
 		recorded, known := t.members[info.pid]
 		return known && recorded.startTicks == info.startTicks || t.inGroup(info) || t.root.isMarkedAsDescendant(info.pid)

@@ -15,7 +15,7 @@ import (
 func adoptOrphans() error { return nil }
 
 // sysProcAttr puts a child in its own process group. macOS has no parent-death signal, so the children of a
-// killed supervisor keep running until the next start.
+// killed supervisor keep running until the next supervisor starts and kills them.
 func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 // statusZombie is SZOMB of sys/proc.h.
@@ -29,8 +29,8 @@ func readProcess(pid int) (procInfo, error) {
 	return procInfoOf(k), nil
 }
 
-// procInfoOf converts the kernel's entry. macOS has no start time in clock ticks, so startTicks holds
-// microseconds since the Unix epoch.
+// procInfoOf converts an entry of the kernel's process table. startTicks, the start time that tells apart
+// processes with the same pid, is in clock ticks on Linux but holds microseconds since the Unix epoch here.
 func procInfoOf(k *unix.KinfoProc) procInfo {
 	startTime := k.Proc.P_starttime
 	return procInfo{
@@ -67,7 +67,7 @@ func readEnviron(pid int) []string {
 	return strings.Split(string(rest), "\x00")
 }
 
-// listDescendants returns false to say that macOS cannot list the descendants of one process. TreePIDs then
+// listDescendants returns false to say that macOS cannot list the descendants of one process. The caller then
 // searches the whole process table, which takes only one system call here.
 func (p *Process) listDescendants() ([]int, bool) { return nil, false }
 

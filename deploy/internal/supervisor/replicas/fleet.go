@@ -1,6 +1,7 @@
-// A fleet is all functions of one stack, and a workload is one function together with its replicas. If the
-// manifest configures no health check, the default path /health is tried, and an open port is enough if that
-// path does not exist.
+// A fleet is all functions of one stack (a SlimFaas installation on this machine), and a workload is one
+// function together with its replicas. The scalers, which are separate processes, decide how many replicas a
+// function needs, and the fleet runs them. If the manifest configures no health check, the default path
+// /health is tried, and an open port is enough if that path does not exist.
 package replicas
 
 import (
@@ -22,19 +23,20 @@ import (
 // Options configure a Fleet. All fields except StartupHistory, IsPaused, NoRestart and ForceStopCh are
 // required.
 type Options struct {
+	// Namespace is the manifest's name, which is reported as the namespace of every workload.
 	Namespace      string
 	ProcessManager *process.Manager
 	Ports          *ports.Allocator
 	Environ        []string                   // the environment that functions inherit
 	URL            string                     // the stack's public URL, passed to functions as SLIMFAAS_URL
 	StartupHistory *StartupHistory            // ports and health checks seen at earlier starts; may be nil
-	IsPaused       func(function string) bool // nil: no function is paused
+	IsPaused       func(function string) bool // whether an operator paused it; nil: none is paused
 	NoRestart      bool                       // do not restart a replica that exits
 	ForceStopCh    <-chan struct{}            // closing it kills all stopping replicas at once
 	Log            *slog.Logger
 }
 
-// Fleet runs all functions of one stack. It implements localapi.Backend.
+// Fleet runs all functions of one stack. It implements localapi.Backend, and so serves the scalers' requests.
 type Fleet struct {
 	opts Options
 	// publisher sends workload states to the scalers, and validates their scale and wake requests.
@@ -49,7 +51,7 @@ type Fleet struct {
 	stopping           bool
 }
 
-// workload is a function and its replicas.
+// workload is a function and its replicas, which are keyed by index.
 type workload struct {
 	scaledForRestart bool // the last scale request was part of a restart
 
@@ -75,7 +77,7 @@ type replica struct {
 	stopCh chan struct{} // closed to request a stop
 	done   chan struct{} // closed when its last process has exited
 	// drainTimeout is how long open requests may take to finish before the process is stopped. It is set
-	// before stop is closed.
+	// before stopCh is closed.
 	drainTimeout time.Duration
 
 	// Guarded by Fleet.mu.
@@ -100,8 +102,8 @@ func (r *replica) requestStop() {
 
 // New returns a Fleet for the functions. Nothing runs until Start is called.
 func New(o Options, functions []manifest.Function) *Fleet {
-	// Revisions can start at 0, because the scalers exit with this program and cannot remember an earlier
-	// fleet.
+	// The 0 is the initial revision (the counter of published state changes). That is safe because the
+	// scalers exit with this program and cannot remember the revisions of an earlier fleet.
 	f := &Fleet{opts: o, publisher: ledger.NewFunctions(o.Log, 0), workloads: map[string]*workload{}}
 	for _, fn := range functions {
 		f.register(fn)
@@ -119,8 +121,8 @@ func (f *Fleet) register(fn manifest.Function) *workload {
 	return w
 }
 
-// Start scales every function to its ReplicasMin. A function with a debugUrl is run by the developer, so it
-// is only monitored.
+// Start scales every function to its ReplicasMin. A function with a debugUrl in the manifest is run by the
+// developer at that URL, so it is only monitored.
 func (f *Fleet) Start() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,8 +151,8 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 	}
 }
 
-// Scale sets the number of replicas. It rejects a request whose epoch (the scaler's fencing token) or
-// revision is outdated.
+// Scale sets the number of replicas. It rejects a request whose epoch (the scaler's leadership term) is
+// outdated, or that is based on an outdated revision of the function's state.
 func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -162,6 +164,7 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	if mustScale {
 		f.opts.Log.Info("scaling function", "fn", s.Function, "from", w.desiredReplicas, "to", s.Replicas, "epoch", s.Epoch)
 		w.scaledForRestart = s.End // End: the scaler is scaling down in order to restart the function
+		// Victims names the replicas that the scaler prefers to have stopped.
 		f.setDesiredReplicas(w, s.Replicas, s.Victims)
 	}
 	return f.publisher.ScaleResponse(s.Function), err
@@ -176,8 +179,8 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if w != nil && f.stopping {
 		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("waking %s: %w", s.Function, localapi.ErrStopping)
 	}
-	asleep, err := f.publisher.AdmitWake(s)
-	if asleep {
+	mustStart, err := f.publisher.AdmitWake(s)
+	if mustStart {
 		n := max(1, w.fn.Spec.ReplicasAtStart)
 		f.opts.Log.Info("waking function", "fn", s.Function, "to", n)
 		f.setDesiredReplicas(w, n, nil)
@@ -285,7 +288,7 @@ func (f *Fleet) newInstanceID(pid int) string {
 }
 
 // PublishComponent publishes the state of a component: a supervised process that is not a replica, such as an
-// edge.
+// edge (the proxy).
 func (f *Fleet) PublishComponent(p wire.LocalComponent) { f.publisher.PublishComponent(p) }
 
 // Status returns all components and workloads.

@@ -8,6 +8,10 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
+// selectSocket decides which of a process's listening sockets receives calls. envPort is the port passed in
+// $PORT, and annotationPort the one in SlimFaas/Port. A port that is not known in advance is a candidate only
+// after socketStabilityDelay. An HTTP response must then confirm it, unless health checks have their own port
+// or tcpFallbackDelay has passed.
 func TestSelectSocket(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
@@ -18,12 +22,12 @@ func TestSelectSocket(t *testing.T) {
 		return own
 	}
 	for _, c := range []struct {
-		name        string
-		selector    portSelector
-		ownSockets  []ports.Socket
-		elapsed     time.Duration // since the sockets were first seen
-		wantPort    int
-		wantCertain bool
+		name          string
+		selector      portSelector
+		ownSockets    []ports.Socket
+		elapsed       time.Duration // since the sockets were first seen
+		wantPort      int
+		wantConfirmed bool
 	}{
 		{"no sockets", portSelector{envPort: 5010}, nil, time.Minute, 0, false},
 		{"the port in $PORT", portSelector{envPort: 5010}, sockets(3000, 5010), 0, 5010, true},
@@ -46,23 +50,27 @@ func TestSelectSocket(t *testing.T) {
 		{"the health port is the only port", portSelector{envPort: 5010, healthPort: 3000}, sockets(3000),
 			socketStabilityDelay, 3000, true},
 	} {
+		// The first call only records when the sockets were first seen. The candidate to probe is restored
+		// after it.
 		candidateIndex := c.selector.candidateIndex
 		c.selector.selectSocket(startedAt, c.ownSockets)
 		c.selector.candidateIndex = candidateIndex
 		if got := c.selector.selectSocket(startedAt.Add(c.elapsed), c.ownSockets); got.socket.Port != c.wantPort ||
-			got.isConfirmed != c.wantCertain {
-			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.wantPort, c.wantCertain)
+			got.isConfirmed != c.wantConfirmed {
+			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.wantPort, c.wantConfirmed)
 		}
 	}
 }
 
+// inferConflictingPort finds, from a failed program's output, the port that it could not bind; 0 means none.
+// failedSilently means that the program neither listened nor exited with an error status.
 func TestInferConflictingPort(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		program, output     string
-		command             []string
-		lastStartPort, want int
-		failedSilently      bool
+		program, output       string
+		command               []string
+		portAtLastStart, want int
+		failedSilently        bool
 	}{
 		{"node", `Error: listen EADDRINUSE: address already in use :::3000
     at Server.setupListenHandle [as _listen2] (node:net:1817:16)
@@ -84,7 +92,7 @@ func TestInferConflictingPort(t *testing.T) {
 		{"an unrelated failure", "cannot open 3000 files\n", nil, 3000, 0, false},
 	} {
 		isBusy := func(port int) bool { return port == 3000 || port == 5000 || port == 8000 || port == 8080 }
-		if got := inferConflictingPort("begins\n"+c.output, c.failedSilently, c.command, c.lastStartPort,
+		if got := inferConflictingPort("begins\n"+c.output, c.failedSilently, c.command, c.portAtLastStart,
 			isBusy); got != c.want {
 			t.Errorf("%s: %d, want %d", c.program, got, c.want)
 		}

@@ -25,13 +25,16 @@ func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
 func (f *Fleet) publish(w *workload) {
 	if !w.removed {
 		f.publisher.Publish(f.describeWorkload(w))
+		// Publish assigned a new revision to the workload; ScaleResponse only reads it back.
 		w.revision = f.publisher.ScaleResponse(w.fn.Name).Revision
 	}
 }
 
-// Output copies the last tailLines lines of a replica's log to w, and with follow also what is written later.
+// Output streams a replica's log to w: the last tailLines lines and, with follow, also what is written later,
+// in which case it blocks until ctx is done. The name comes from localapi.Backend.
+//
 // An empty replica selects the active one with the highest index. All processes of one replica name share a
-// log, so following it continues across sleep and wake.
+// log, so following it continues when the function scales to zero and back.
 func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
 	f.mu.Lock()
 	workload := f.workloads[function]
