@@ -19,7 +19,8 @@ import (
 
 // The released Compose file must start on a real Docker engine, with the released images pulled from a
 // registry.
-func TestTheComposeFileStarts(t *testing.T) {
+func TestReleasedComposeFileStarts(t *testing.T) {
+	// SLIMFAAS_DIST is the directory of a built release, and COMPOSE the command that runs Docker Compose.
 	distDir, compose := os.Getenv("SLIMFAAS_DIST"), strings.Fields(os.Getenv("COMPOSE"))
 	if distDir == "" || len(compose) == 0 {
 		t.Skip("`make e2e-release` makes a release and starts an engine first")
@@ -47,8 +48,10 @@ func TestTheComposeFileStarts(t *testing.T) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
+		// The Compose file publishes SlimFaas on port 30021, and includes the demo function fibonacci1.
 		err := checkHello(t.Context(), "http://127.0.0.1:30021/function/fibonacci1/hello/world")
 		if err == nil {
+			// A line that starts with "figure" reports a measurement.
 			t.Logf("figure from up to the first answer: %s", time.Since(startedAt).Round(time.Millisecond))
 			return
 		}
@@ -59,6 +62,7 @@ func TestTheComposeFileStarts(t *testing.T) {
 	}
 }
 
+// checkHello returns an error unless a GET of url gets status 200 and a body that starts with "Hello".
 func checkHello(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -64,6 +64,7 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "make":
 		if *hostPlatformOnly {
+			// targets is the package-level list of the platforms to build for.
 			targets = slices.DeleteFunc(targets, func(t target) bool {
 				return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH
 			})
@@ -140,6 +141,7 @@ func (r *release) sourceDate(ctx context.Context) (time.Time, error) {
 	text := os.Getenv("SOURCE_DATE_EPOCH")
 	if text == "" {
 		var err error
+		// %ct is the commit time in Unix seconds. The nil means no extra environment variables.
 		text, err = r.runCommand(ctx, nil, "git", "log", "-1", "--format=%ct")
 		if err != nil {
 			return time.Time{}, err

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// A writeMonitor samples the I/O counters of the watched application, by pid (7 in these tests), to tell the
+// application's own writes from the user's edits. A file event may arrive late, so the comparison starts at
+// the last sample before the file changed.
 func TestDelayedEventIsClassifiedByChangeTime(t *testing.T) {
 	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
 	beforeWrite, afterWrite := map[int]ioCounters{7: {bytesWritten: 1}}, map[int]ioCounters{7: {bytesWritten: 2}}
@@ -16,6 +19,9 @@ func TestDelayedEventIsClassifiedByChangeTime(t *testing.T) {
 		{takenAt: at(200), counters: afterWrite},
 		{takenAt: at(300), counters: afterWrite}, {takenAt: at(400), counters: afterWrite},
 	}}
+	// The application wrote between 100 and 200 ms. A change at 210 ms still counts as its own, because that
+	// is within timestampTolerance of the sample at 200 ms. The path "" means that the changed file does not
+	// matter.
 	for changedAtMs, want := range map[int64]bool{150: true, 210: true, 250: false, 450: false} {
 		if got := activityBetween(w.sampleBefore(at(changedAtMs)), sample{counters: afterWrite},
 			"").mayHaveWritten(); got != want {
@@ -43,13 +49,19 @@ func TestTruncatedFileIsNotYetAUserChange(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		// An empty file may just have been truncated by the application. The false is mayBeInDirtyPages,
+		// which does not affect this rule.
 		if got := w.evidenceFor(path, time.Now(), false).appWroteJustBefore; got != want {
 			t.Errorf("a file with %q may be the function's: %t", content, got)
 		}
 	}
 }
 
-func TestLoggingExplainsWrites(t *testing.T) {
+// Bytes that the application appended to its log cannot have changed another file. The last argument of
+// activityBetween is the changed file. outputLogSizes measures the captured stdout and stderr, and
+// bytesDirtied the page cache that was modified. The file "just-opened" has no earlier size, so it must not
+// count as growth.
+func TestGrowthOfOtherFilesIsSubtractedFromWrites(t *testing.T) {
 	page := int64(os.Getpagesize())
 	before := sample{
 		counters: map[int]ioCounters{7: {}}, fileSizes: map[string]int64{"app.log": page - 10},

@@ -4,8 +4,9 @@ package filewatch
 
 import "time"
 
-// writeMonitor cannot tell which process wrote a file on systems other than Linux. There, the application's
-// own writes are recognized only because the same files change after every start.
+// writeMonitor exists to tell the writes of the watched application from the user's edits, but only Linux
+// provides the data for that. On other systems, the application's own writes are recognized only because the
+// same files change after every start.
 type writeMonitor struct{}
 
 func newWriteMonitor(Options) writeMonitor { return writeMonitor{} }
@@ -18,5 +19,6 @@ func (*writeMonitor) recordWriteCounters(time.Time) {}
 func (*writeMonitor) trackAppLogFile(string) {}
 
 // evidenceFor returns no evidence about who changed a file. On Linux, it takes the file's path, the current
-// time, and whether the write may be missing from the kernel's count of dirtied pages.
+// time, and whether the write may have touched only cached pages that were already modified, which the kernel
+// does not count again.
 func (*writeMonitor) evidenceFor(string, time.Time, bool) writerEvidence { return writerEvidence{} }

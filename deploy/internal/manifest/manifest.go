@@ -2,7 +2,8 @@
 // processes on one machine) and the functions, jobs and processes that run in it. It merges several files
 // from left to right, expands variables, and reports all errors at once, each with its key and line.
 //
-// The field names of Manifest and its parts are also the JSON names that supervisors of other releases read.
+// A Manifest is sent as JSON to the supervisor, the process that runs the stack. The supervisor may belong to
+// another release, so the field names of Manifest and its parts cannot change.
 package manifest
 
 import (
@@ -21,7 +22,8 @@ type Manifest struct {
 	Cluster Cluster   `json:"Cluster"`
 	Ports   PortRange `json:"Ports"` // the ports allocated to functions, and to processes with `port: auto`
 	State   State     `json:"State"`
-	// Says records which settings of the stack the files set explicitly, rather than leave at their defaults.
+	// Says holds flags, not values: what the files "say" explicitly about the stack, rather than leave at the
+	// defaults. For example, Says.State is true if they set state.directory.
 	Says      ExplicitSettings `json:"Says"`
 	Functions []Function       `json:"Functions"` // in the order of the files
 	Jobs      []Job            `json:"Jobs"`
@@ -37,15 +39,16 @@ type Manifest struct {
 
 // ExplicitSettings records which settings of the stack itself the files set explicitly.
 type ExplicitSettings struct {
-	Stack bool `json:"Stack"` // anything under cluster, processPorts or state
+	Stack bool `json:"Stack"` // anything under the keys cluster, processPorts or state
 	Nodes bool `json:"Nodes"` // cluster.nodes
 	State bool `json:"State"` // state.directory
 }
 
 // Cluster holds the number and the ports of SlimFaas' own processes.
 type Cluster struct {
-	Nodes          int `json:"Nodes"` // number of queue nodes: 1, 3 or 5
-	Edges          int `json:"Edges"` // number of edge (proxy) processes
+	Nodes int `json:"Nodes"` // number of queue nodes (the Raft cluster that stores all state): 1, 3 or 5
+	Edges int `json:"Edges"` // number of edge (proxy) processes
+	// Scalers is the number of scaler processes. Their elected leader sets the replica counts.
 	Scalers        int `json:"Scalers"`
 	EntrypointPort int `json:"EntrypointPort"` // edge n listens on EntrypointPort + n
 	// PagePort + n is the dashboard port of edge n. If PagePort is 0, the dashboard gets the first free port
@@ -75,8 +78,9 @@ type State struct {
 	Directory string `json:"Directory"` // absolute
 }
 
-// Function is a function of the manifest. Its command, environment and working directory may contain the
-// placeholders {port} and {replica}.
+// Function is an HTTP service that SlimFaas starts on demand and scales to zero. Its command, environment and
+// working directory may contain the placeholders {port} and {replica}, which stand for the port and the index
+// of each replica.
 type Function struct {
 	Name        string            `json:"Name"`
 	Command     []string          `json:"Command"`
@@ -85,8 +89,8 @@ type Function struct {
 	Annotations map[string]string `json:"Annotations"`
 	Environment map[string]string `json:"Environment"`
 	Health      function.Health   `json:"Health"`
-	// Guessed is true if no health check is configured, so that Health holds the default, which tries
-	// /health.
+	// Guessed refers only to Health. It is true if no health check is configured, so that Health holds the
+	// default, which guesses that the function serves /health.
 	Guessed  bool     `json:"Guessed"`
 	Shutdown Shutdown `json:"Shutdown"`
 	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
@@ -102,7 +106,7 @@ type Function struct {
 }
 
 // MaxReplicas returns the largest number of replicas that the annotations allow: Scale.ReplicaMax if it is
-// set, and otherwise the larger of ReplicasAtStart and ReplicasMin.
+// set, and otherwise ReplicasAtStart or 1, whichever is larger. In both cases it is at least ReplicasMin.
 func (f Function) MaxReplicas() int {
 	if s := f.Spec.Scale; s != nil && s.ReplicaMax != nil {
 		return max(*s.ReplicaMax, f.Spec.ReplicasMin)
@@ -139,7 +143,7 @@ type Process struct {
 	Dir         string            `json:"Dir"`
 	Environment map[string]string `json:"Environment"`
 	Port        int               `json:"Port"`     // 0 if it has none, or if AutoPort is set
-	AutoPort    bool              `json:"AutoPort"` // allocate a port from processPorts
+	AutoPort    bool              `json:"AutoPort"` // allocate a port from Manifest.Ports
 	Restart     RestartPolicy     `json:"Restart"`
 	Inherits    []string          `json:"-"` // the inherited environment; see Function
 

@@ -1,7 +1,9 @@
-// Package notice defines the log in which a supervisor reports problems of the user's functions, processes
-// and jobs, such as a SIGKILL after the grace period. `slimfaas up` prints the lines that concern its
-// project. It reads them from a file, because they must still arrive during a shutdown, when the supervisor's
-// API is already closed.
+// Package notice defines the log in which the supervisor (the process that runs a local SlimFaas stack)
+// reports problems of the user's functions, processes and jobs, such as a SIGKILL after the grace period.
+//
+// Several projects can share one stack, and each `slimfaas up` prints the lines that concern its own. It
+// reads them from a file, because they must still arrive during a shutdown, when the supervisor's API is
+// already closed.
 package notice
 
 import "strings"

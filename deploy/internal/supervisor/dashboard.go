@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// dashboardPortOffset is the distance of the preferred dashboard port from the public port.
+// dashboardPortOffset is the distance of the preferred dashboard port from the public port
+// (Cluster.EntrypointPort), on which an edge (a SlimFaas proxy process) accepts calls to functions.
 const dashboardPortOffset = 10
 
 // dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
@@ -25,8 +26,9 @@ func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
 	return request
 }
 
-// publishedPorts returns the value of EDGE_PUBLISHED_PORTS, which maps the ports that users connect to onto
-// those that the edge listens on. In a local stack they are the same.
+// publishedPorts returns the value of EDGE_PUBLISHED_PORTS for the named edge process. That setting maps the
+// ports that users connect to onto those that the edge listens on. They can differ for a container, but are
+// the same here.
 func (p launchPlan) publishedPorts(edge string) string {
 	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.ports[edge]["public"], p.ports[edge]["internal"])
 }
@@ -44,9 +46,10 @@ func (s *stack) reportDashboardPortFallback() {
 		fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
 }
 
-// forwardLegacyPorts forwards the ports that the internal listeners had under an earlier release, until ctx
-// is done. Users have them in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same
-// callers can reach them.
+// forwardLegacyPorts forwards each edge's legacy dashboard port to its current one, until ctx is done. A
+// legacy port is the arbitrary port that an earlier release, which had no preferred ports, chose. Users have
+// it in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same callers can reach
+// them.
 func (s *stack) forwardLegacyPorts(ctx context.Context, wg *sync.WaitGroup) {
 	for i := range s.plan.cluster.Edges {
 		port := s.plan.ports[edgeName(i)][ports.LegacyPurpose("internal")]

@@ -25,8 +25,8 @@ type portForwarder struct {
 }
 
 // listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
-// Node 18, resolve localhost only to ::1. It returns nil and no error if none is needed, because the machine
-// has no IPv6 or the edge is not bound to a local IPv4 address.
+// Node 18, resolve localhost only to ::1. It returns nil and no error if no forwarder is needed, because the
+// machine has no IPv6 or the edge is bound to neither an IPv4 loopback address nor 0.0.0.0.
 func listenIPv6Loopback(edgeAddress string) (*portForwarder, error) {
 	addr, err := netip.ParseAddrPort(edgeAddress)
 	if err != nil || !addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified() || !addr.Addr().Is4() {

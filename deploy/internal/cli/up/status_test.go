@@ -8,11 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// A statusTracker turns the successive states of one function into messages for the user. The rows are
+// consecutive updates of one tracker. It reports a crash (LocalBackoff: waiting to be restarted) at once, but
+// a slow start only after the problem has lasted for problemReportDelay.
 func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	tracker := &statusTracker{}
 	startedAt := time.Now()
-	replica := func(state, detail string) []wire.LocalReplica {
+	oneReplica := func(state, detail string) []wire.LocalReplica {
 		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
 	}
 	for _, c := range []struct {
@@ -21,19 +24,19 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		replicas        []wire.LocalReplica
 		want            []string
 	}{
-		{0, 1, replica(wire.LocalStarting, ""), nil},
-		{1, 1, replica(wire.LocalStarting, "no port"), nil},
-		{3, 1, replica(wire.LocalStarting, "no port"), nil},
-		{7, 1, replica(wire.LocalStarting, "no port"), []string{"is not ready yet: no port"}},
-		{8, 1, replica(wire.LocalStarting, "no port"), nil},
-		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), []string{"is down: exit status 1; crash 1"}},
-		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), nil},
-		{10, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
-		{11, 0, replica(wire.LocalStopping, ""), []string{"sleeps, and wakes with its next call"}},
+		{0, 1, oneReplica(wire.LocalStarting, ""), nil},
+		{1, 1, oneReplica(wire.LocalStarting, "no port"), nil},
+		{3, 1, oneReplica(wire.LocalStarting, "no port"), nil},
+		{7, 1, oneReplica(wire.LocalStarting, "no port"), []string{"is not ready yet: no port"}},
+		{8, 1, oneReplica(wire.LocalStarting, "no port"), nil},
+		{9, 1, oneReplica(wire.LocalBackoff, "exit status 1; crash 1"), []string{"is down: exit status 1; crash 1"}},
+		{9, 1, oneReplica(wire.LocalBackoff, "exit status 1; crash 1"), nil},
+		{10, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
+		{11, 0, oneReplica(wire.LocalStopping, ""), []string{"sleeps, and wakes with its next call"}},
 		{12, 0, nil, nil},
-		{13, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
-		{14, 1, replica(wire.LocalStopping, ""), nil}, // a restart
-		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+		{13, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
+		{14, 1, oneReplica(wire.LocalStopping, ""), nil}, // a restart
+		{15, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
 		now := startedAt.Add(time.Duration(c.elapsedSeconds) * time.Second)
 		got := append(tracker.overdueMessages(now),
@@ -44,6 +47,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 	}
 }
 
+// A function that is being restarted briefly wants no replicas, like one that has been scaled to zero.
 func TestRestartIsNotReportedAsSleep(t *testing.T) {
 	t.Parallel()
 	tracker := &statusTracker{desiredReplicas: 1}

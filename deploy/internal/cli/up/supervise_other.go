@@ -13,7 +13,8 @@ import (
 
 var errUnsupportedOS = errors.New("`slimfaas up` runs on Linux and macOS; `make up` starts SlimFaas in containers here")
 
-// NewSupervisor returns a command that always fails, because a local stack needs Linux or macOS.
+// NewSupervisor returns a command that always fails. On Linux and macOS, this hidden command runs SlimFaas in
+// the background for `slimfaas up`, and the argument is the environment.
 func NewSupervisor([]string) *cobra.Command {
 	return &cobra.Command{
 		Use: SuperviseCommand, Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,

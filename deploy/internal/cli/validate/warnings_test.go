@@ -30,6 +30,8 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	const deleteVolumesPolicy = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
 	const composeWithRedis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
 	plainDeployment := workloadManifest("apps/v1", "Deployment", "", "")
+	// want is a part of the only expected finding, which prints as "line: name: warning: text". If want is
+	// empty, no finding is expected.
 	for name, c := range map[string]struct{ text, want string }{
 		"plain": {plainDeployment, ""},
 		"replicas": {workloadManifest("apps/v1", "Deployment", "", "replicas: 0"),
@@ -72,6 +74,8 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	}
 }
 
+// A Service that selects a function's pods lets callers bypass SlimFaas, so their requests do not wake the
+// function. The warning must also appear if the two objects are in different files.
 func TestServiceInAnotherFileIsFound(t *testing.T) {
 	t.Parallel()
 	workloads, err := CheckFile([]byte(workloadManifest("apps/v1", "Deployment", "", "")))

@@ -12,6 +12,8 @@ import (
 
 func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
 	t.Parallel()
+	// startScriptRun defines a job named "script" with the given shell command, and starts one run
+	// (execution) of it, here named "leaves".
 	r, waitForState := startScriptRun(t, "leaves", "trap 'exit 3' TERM; while :; do sleep 0.05; done", job.Request{})
 	waitForState(wire.LocalRunRunning)
 	script := r.jobs["script"]
@@ -23,6 +25,7 @@ func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
 	if err := r.Add([]manifest.Job{script}); err != nil {
 		t.Fatal(err)
 	}
+	// The attempt that the removal interrupted does not count.
 	if run := waitForState(wire.LocalRunSucceeded); run.Attempts != 1 {
 		t.Errorf("the run has ended as %+v", run)
 	}
@@ -37,6 +40,8 @@ func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
 	waitForState(wire.LocalRunRunning)
 	r.Remove([]string{"script"})
 	waitForState(wire.LocalRunPending)
+	// DropRun stops and deletes a run. 1<<40 is the caller's epoch (leadership term), high enough not to be
+	// stale.
 	if err := r.DropRun("dropped-meanwhile", 1<<40); err != nil {
 		t.Fatal(err)
 	}

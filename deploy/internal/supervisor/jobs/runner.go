@@ -1,7 +1,8 @@
-// Package jobs runs the jobs of a local stack.
+// Package jobs runs the jobs of a local stack, that is, of a SlimFaas that runs as processes on one machine.
 //
-// A run is one execution of a job: a process that starts on request and is retried if it fails. A finished
-// run is remembered until the scaler drops (deletes) it.
+// A run is one execution of a job: a process that starts on request and is retried if it fails. The requests
+// come from the scaler, SlimFaas' controller. A finished run is remembered until the scaler drops (deletes)
+// it.
 package jobs
 
 import (
@@ -79,7 +80,9 @@ func New(o Options, jobs []manifest.Job) *Runner {
 	return r
 }
 
-// StartRun implements localapi.Runs.
+// StartRun implements localapi.Runs. It starts a run and returns its state. If a run of that name exists, it
+// only returns the state. For an unknown job it returns ErrUnknownFunction, the API's "not found" error,
+// unless Options.AllowUnknownJobs is set.
 func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	var requested job.Run
 	if err := json.Unmarshal(request.Run, &requested); err != nil {
@@ -90,6 +93,8 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	if r.stopping {
 		return wire.LocalRun{}, fmt.Errorf("starting %s: %w", request.Name, localapi.ErrStopping)
 	}
+	// AdmitStart rejects a scaler that is no longer the leader: its epoch (leadership term) is lower than one
+	// seen before.
 	if err := r.runStates.AdmitStart(request.Name, request.Epoch); err != nil {
 		return wire.LocalRun{}, err
 	}
@@ -129,7 +134,8 @@ func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 	r.runStates.Publish(state)
 }
 
-// DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's fencing token.
+// DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's leadership term; a
+// request from an earlier leader is rejected.
 func (r *Runner) DropRun(name string, epoch uint64) error {
 	deleted, err := r.deleteOrRequestStop(name, epoch)
 	if deleted {
@@ -175,6 +181,8 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		// The run has an outcome if it exceeded its deadline, succeeded or used up its retries.
 		hasOutcome := timedOut && !isClosed(rn.stopCh) ||
 			!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit)
+		// A run that was stopped because its job was removed becomes pending again, and waits for the job to
+		// return.
 		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfJobRemoved(rn) {
 			return
 		}

@@ -17,8 +17,9 @@ func (r *Runner) WatchRuns() *localapi.Watcher { return r.runStates.Watch() }
 // UnwatchRuns implements localapi.Runs.
 func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.runStates.Unwatch(w) }
 
-// Output implements localapi.Runs. It copies the last lines of a run's log to w and, if follow is set, keeps
-// copying until the run ends. The log is kept until the scaler deletes the run.
+// Output implements localapi.Runs. It copies the last lines of the named run's log to w and, if follow is
+// set, keeps copying until the run ends. The log is kept until the run is deleted. If the run or its log does
+// not exist, Output returns ErrUnknownFunction, which is the API's "not found" error for runs too.
 func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	r.mu.Lock()
 	_, known := r.runs[name]

@@ -81,6 +81,7 @@ func (b *Block) AssignPorts(path string, requests []Request, avoid func(port int
 	if len(busyErrs) > 0 {
 		return nil, errors.Join(busyErrs...)
 	}
+	// portLocks reserves single ports against the user's other stacks, even while nothing listens on them.
 	if err := b.portLocks.open(); err != nil {
 		return nil, err
 	}
@@ -89,6 +90,8 @@ func (b *Block) AssignPorts(path string, requests []Request, avoid func(port int
 	}
 	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portLocks.tryClaim(port) }
 	assignPreferredPorts(requests, assignedPorts, tryClaim, assign)
+	// A legacy port is the one that a listener had under an earlier release, which had no preferred ports. It
+	// stays reserved, so that it can be forwarded to the new port.
 	keepLegacyPorts(requests, assignedPorts, previousPorts, tryClaim, assign)
 	var unassigned []Request
 	for _, req := range requests {
@@ -126,7 +129,7 @@ func nextPort(port, low, high int) int {
 }
 
 // stackPortRange returns the ports from which blocks are taken. They lie just below the system's ephemeral
-// range, in which an outgoing connection could take a port between two runs.
+// range, in which an outgoing connection could take a port while the stack is stopped.
 func stackPortRange() (low, high int) {
 	high = 32767
 	if proc, err := procfs.NewDefaultFS(); err == nil {

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// chooseDashboardPorts assigns ports to two processes, "a" and "b", that prefer portA and portB.
-func chooseDashboardPorts(t *testing.T, b *Block, path string, portA, portB int) Assignments {
+// assignDashboardPorts assigns a port with the purpose "page" (the dashboard) to each of two processes, "a"
+// and "b". They prefer portA and portB, where 0 means no preference. The result is also stored at path.
+func assignDashboardPorts(t *testing.T, b *Block, path string, portA, portB int) Assignments {
 	t.Helper()
 	requests := []Request{
 		{Process: "a", Purpose: "page", PreferredPort: portA}, {Process: "b", Purpose: "page", PreferredPort: portB},
@@ -19,13 +20,14 @@ func chooseDashboardPorts(t *testing.T, b *Block, path string, portA, portB int)
 	return assigned
 }
 
-func TestChooseUsesPreferredOrNextFreePort(t *testing.T) {
+func TestAssignPortsUsesPreferredOrNextFreePort(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	expect := func(situation string, b *Block, path string, portA, portB int) {
+	// a always prefers 19631 and b 19632. portA and portB are the ports that they must get.
+	expectPorts := func(situation string, b *Block, path string, portA, portB int) {
 		t.Helper()
-		assigned := chooseDashboardPorts(t, b, path, 19631, 19632)
+		assigned := assignDashboardPorts(t, b, path, 19631, 19632)
 		if assigned["a"]["page"] != portA || assigned["b"]["page"] != portB || assigned["a"][LegacyPurpose("page")] != 0 {
 			t.Errorf("%s: %v", situation, assigned)
 		}
@@ -34,19 +36,23 @@ func TestChooseUsesPreferredOrNextFreePort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect("while another program has the port", block, path, 19633, 19632)
+	expectPorts("while another program has the port", block, path, 19633, 19632)
 	other.Close()
-	expect("when the port is free again", block, path, 19631, 19632)
-	expect("while another stack has reserved the ports", mustReserveBlock(t, path+"2"), path+"2", 19635, 19634)
+	expectPorts("when the port is free again", block, path, 19631, 19632)
+	// The first stack still holds 19631, 19632 and, from the first step, 19633. b reaches 19634 before a
+	// does.
+	expectPorts("while another stack has reserved the ports", mustReserveBlock(t, path+"2"), path+"2", 19635, 19634)
 }
 
-func TestChooseKeepsLegacyPortBesidePreferred(t *testing.T) {
+// A legacy port is the arbitrary port that a listener had before it had a preferred one. It stays assigned,
+// under the key LegacyPurpose(purpose), so that it can be forwarded.
+func TestAssignPortsKeepsLegacyPortBesidePreferred(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	old := chooseDashboardPorts(t, block, path, 0, 0)
+	old := assignDashboardPorts(t, block, path, 0, 0)
 	for range 2 {
-		assigned := chooseDashboardPorts(t, block, path, 19731, 65536) // b prefers an invalid port, so it keeps its old one
+		assigned := assignDashboardPorts(t, block, path, 19731, 65536) // b prefers an invalid port, so it keeps its old one
 		if a := assigned["a"]; a["page"] != 19731 || a[LegacyPurpose("page")] != old["a"]["page"] ||
 			assigned["b"]["page"] != old["b"]["page"] {
 			t.Errorf("%v became %v", old, assigned)

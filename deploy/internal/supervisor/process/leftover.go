@@ -16,9 +16,10 @@ import (
 // killTimeout is how long to wait for processes to exit after SIGKILL.
 const killTimeout = 5 * time.Second
 
-// killMarked kills all processes whose environment variables show that a supervisor of stateDir started them
-// or one of their ancestors, and repeats until none is left. reap must collect exited children and report
-// whether any remain.
+// killMarked kills all processes that carry the mark of stateDir, and repeats until none is left. The mark is
+// a pair of environment variables that the supervisor (this program) gives each child and that descendants
+// inherit. They name the supervisor's state directory and the child. reap must collect exited children and
+// report whether any remain.
 func killMarked(stateDir string, reap func() bool) error {
 	deadline := time.Now().Add(killTimeout)
 	for {
@@ -68,7 +69,8 @@ func KillLeftovers(stateDir, pidDir string) ([]string, error) {
 	return killedNames, killMarked(stateDir, func() bool { return false })
 }
 
-// writePidFile stores the pid and start time of p, which together identify it until the machine reboots.
+// writePidFile stores the pid and start time (startTicks) of p. Pids are reused, but the two together
+// identify the process until the machine reboots.
 func writePidFile(dir string, p *Process) error {
 	path := filepath.Join(dir, p.Name+".pid")
 	if err := atomicfile.Write(path, fmt.Appendf(nil, "%d %d\n", p.PID, p.startTicks)); err != nil {

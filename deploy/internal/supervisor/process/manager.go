@@ -1,11 +1,12 @@
-// Package process starts and stops child processes so that none of them outlives the supervisor.
+// Package process starts and stops child processes so that none of them outlives the supervisor, the program
+// that uses this package to run SlimFaas and the user's applications on one machine.
 //
-// Each child runs in its own process group. On Linux it also gets a parent-death signal, and the supervisor
-// adopts orphaned descendants as a child subreaper.
+// Each child runs in its own process group. On Linux it also gets a signal when its parent dies
+// (PR_SET_PDEATHSIG), and the supervisor adopts orphaned descendants (PR_SET_CHILD_SUBREAPER).
 //
-// Each child carries a mark: environment variables that name the state directory and the child, and that its
-// descendants inherit. Marks and pid files let the next supervisor find the processes that a killed one left
-// behind.
+// Each child carries a mark: environment variables that name the supervisor's state directory and the child,
+// and that its descendants inherit. Marks and pid files let the next supervisor find the processes that a
+// killed one left behind.
 package process
 
 import (
@@ -69,7 +70,7 @@ type Manager struct {
 	liveMarks    map[string]bool           // marks of the processes whose shutdown is not complete
 	startCount   int                       // makes each mark unique
 	logs         map[string]*logFile       // the open logs, by process name
-	lastWarnings map[notice.Owner][]string // the warnings of the last ReportNewWarnings call for each owner
+	lastWarnings map[notice.Owner][]string // warnings last shown for each owner, so that they are not repeated
 	closed       bool
 }
 
@@ -181,6 +182,7 @@ func (m *Manager) Start(spec Spec) (*Process, error) {
 	m.processGoroutines.Go(func() { m.captureOutput(p, readEnd, spec.OutputTailBytes) })
 	m.processGoroutines.Go(func() {
 		defer closeStdin()
+		// supervise waits until p exits or is asked to stop, and then shuts down p and its descendants.
 		p.supervise(spec)
 	})
 	return p, nil
@@ -322,8 +324,8 @@ func (m *Manager) releaseMark(p *Process) {
 	m.sweepRequested.Send()
 }
 
-// sweepLoop kills what still carries the mark of a released process: anything that the shutdown could not trace,
-// such as a process that a system service started on its behalf.
+// sweepLoop kills the processes that still carry a mark after releaseMark was called for it. The shutdown of
+// the marked child missed them, for example because a system service started them on its behalf.
 func (m *Manager) sweepLoop() {
 	for {
 		select {

@@ -18,8 +18,9 @@ const (
 	maxLogFiles = 3
 )
 
-// captureOutput copies the output of p to its log until the pipe is closed, or until shortly after p has
-// exited.
+// captureOutput copies the output of p to its log, and keeps the last tailBytes bytes in p.outputTail. If
+// Options.Output is set, the output goes only there. It reads until the pipe is closed, or until shortly
+// after p and its descendants have exited.
 func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 	defer close(p.outputDone)
 	defer pipe.Close()
@@ -35,6 +36,7 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 		_, _ = io.Copy(io.MultiWriter(log, &p.outputTail), pipe) // a full disk must not stop a process
 	})
 	<-p.done
+	// killReport is set if SIGKILL had to be sent after the grace period.
 	if p.killReport != "" {
 		log.writeLifecycleLine("%s", p.killReport)
 	}
@@ -42,7 +44,7 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 }
 
 // readUntilExit calls consume, which must read from the pipe until it gets an error. Reads time out shortly
-// after p has exited.
+// after p and its descendants have exited.
 func (m *Manager) readUntilExit(p *Process, pipe *os.File, consume func()) {
 	stop := make(chan struct{})
 	var exitWatcher sync.WaitGroup

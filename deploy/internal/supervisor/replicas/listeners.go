@@ -12,7 +12,7 @@ import (
 // listenerTracker finds the listening sockets of a process and its descendants.
 type listenerTracker struct {
 	process        *process.Process
-	ownSocketIDs   map[uint64]bool           // sockets that the process or a descendant has open
+	ownSocketIDs   map[uint64]bool           // sockets (by ports.Socket.ID) that the process or a descendant has open
 	foreignSockets map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
 }
 
@@ -102,9 +102,12 @@ func (l *listenerTracker) scan(
 	return own, others, nil
 }
 
-// findForwarderSocket looks for a foreign socket that listens on behalf of the process. It must be on the port
-// assigned to the process, be younger than the process, and not belong to another supervised process. With
-// `docker run -p {port}:80` the engine listens, and some programs hide their open files.
+// findForwarderSocket looks among others, the foreign sockets that scan returned, for one that listens on
+// behalf of the process. It must be on the port assigned to the process, be younger than the process, and not
+// belong to another process that SlimFaas started.
+//
+// Such a socket appears with `docker run -p {port}:80`, where the Docker engine listens. A program's own
+// socket also looks foreign if the program does not let others inspect its open files.
 func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
 		foreign := l.foreignSockets[s.ID]

@@ -26,11 +26,12 @@ var (
 var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 
 // inferConflictingPort infers from a program's output which port it failed to bind, or returns 0. If the
-// output names no port, it tries the command's arguments and then portAtLastStart. failedSilently means that
-// the program neither listened nor exited with an error status. isBusy reports whether something listens on a
+// output names no busy port, it tries the command's arguments and then knownHardcodedPort: the port that the
+// program bound at an earlier start instead of the one assigned in $PORT, or 0. failedSilently means that the
+// program neither listened nor exited with an error status. isBusy reports whether something listens on a
 // port.
 func inferConflictingPort(
-	output string, failedSilently bool, command []string, portAtLastStart int, isBusy func(port int) bool,
+	output string, failedSilently bool, command []string, knownHardcodedPort int, isBusy func(port int) bool,
 ) int {
 	output = debuggerLinePattern.ReplaceAllString(output, "")
 	match := portInUsePattern.FindStringIndex(output)
@@ -43,8 +44,8 @@ func inferConflictingPort(
 	line := output[strings.LastIndexByte(output[:match[0]], '\n')+1:]
 	matchLine, followingLines, _ := strings.Cut(line, "\n")
 	textsToSearch := append([]string{matchLine, followingLines}, command...)
-	if portAtLastStart != 0 {
-		textsToSearch = append(textsToSearch, strconv.Itoa(portAtLastStart))
+	if knownHardcodedPort != 0 {
+		textsToSearch = append(textsToSearch, strconv.Itoa(knownHardcodedPort))
 	}
 	for _, text := range textsToSearch {
 		for _, word := range portNumberPattern.FindAllString(text, -1) {
@@ -75,6 +76,7 @@ func (conflict portConflict) String() string {
 // detectConflict checks whether the output of a function's process points to a port that another process
 // holds. failedSilently means that the process neither listened nor exited with an error status.
 func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilently bool) portConflict {
+	// A maximum age of 0 forces a fresh list of the machine's listening sockets.
 	sockets, err := ports.ListListenersCached(0)
 	if err != nil {
 		return portConflict{}
@@ -91,8 +93,8 @@ func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilen
 	return portConflict{}
 }
 
-// soleHardcodedPort returns the port that replicas listen on regardless of PORT, or 0 unless there is
-// exactly one such port.
+// soleHardcodedPort looks at the replicas of all functions for ports that they listen on although $PORT
+// assigned them another. It returns that port if there is exactly one, and otherwise 0.
 func (f *Fleet) soleHardcodedPort() (port int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,7 +148,8 @@ const (
 func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
 	detail := conflict.String() + "; it starts when the port is free"
 	if r.loggedProblem != conflict.String() {
-		// the monitor has already logged the conflict if the process was slow to exit
+		// loggedProblem is the last startup problem that was logged. It may already be this conflict, if the
+		// process was slow to exit.
 		f.opts.Log.Warn("replica cannot start", "fn", w.fn.Name, "replica", r.name, "reason", detail)
 	}
 	r.loggedProblem = ""
