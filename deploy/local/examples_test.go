@@ -27,9 +27,10 @@ func TestExamplesAreValid(t *testing.T) {
 		t.Fatalf("%d examples, %v", len(files), err)
 	}
 	for _, file := range files {
-		functions := 0
+		functionCount := 0
 		for _, annotations := range functionAnnotations(t, file) {
-			functions++
+			functionCount++
+			// "example" is an arbitrary function name.
 			if _, problems := function.Parse("example", annotations); len(problems) > 0 {
 				t.Errorf("%s: %v", file, problems.Strings())
 			}
@@ -37,7 +38,7 @@ func TestExamplesAreValid(t *testing.T) {
 				t.Errorf("%s: %v", file, warnings)
 			}
 		}
-		if functions == 0 {
+		if functionCount == 0 {
 			t.Errorf("%s has no function", file)
 		}
 		switch filepath.Base(file) {

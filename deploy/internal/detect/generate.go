@@ -17,11 +17,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// idleTimeoutSeconds is how long the application may be without calls before it sleeps.
+// idleTimeoutSeconds is how long the application may go without requests before it is scaled to zero.
 const idleTimeoutSeconds = "60"
 
 // generateManifest renders the detected commands as a slimfaas.local.yaml, and returns it with a summary for
-// the user.
+// the user. The web command becomes a function (an HTTP service that scales to zero), the release command a
+// job, and the other Procfile entries long-running processes.
 func (pr project) generateManifest(plan appPlan) (Application, error) {
 	name := cmp.Or(pr.nameOverride, pr.defaultName())
 	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), DetectedFrom: plan.webCommand.detectedFrom}
@@ -32,7 +33,9 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 		node := mappingNode()
 		setField(node, "command", listNode(shellArgv(entry.command)))
 		setEnvironmentFields(node, nil, plan.envFile)
+		// With "auto", SlimFaas picks a free port for the process.
 		setField(node, "port", stringNode("auto"))
+		// A name that is too short for a manifest gets the suffix "-process".
 		setField(processes, usedNames.claimUnique(padShortName(toHostLabel(entry.name), "-process")), node)
 	}
 	if plan.releaseCommand != "" {
@@ -97,7 +100,8 @@ func (c *startCommand) displayCommand() string {
 	return strings.Join(words, " ")
 }
 
-// placeholderPattern matches the placeholders that a manifest expands in a command.
+// placeholderPattern matches the placeholders in a manifest's command that SlimFaas replaces when it starts a
+// replica: {port} with the replica's port, and {replica} with its index.
 var placeholderPattern = regexp.MustCompile(`\{(?:port|replica)\}`)
 
 // shellArgv returns the argv that runs line in a shell.
@@ -118,6 +122,7 @@ func shellArgv(line string) []string {
 	for i := range pieces {
 		argRefs += fmt.Sprintf("${%d}", i+1)
 	}
+	// The second "sh" becomes $0, so that the pieces are $1, $2 and so on.
 	return append([]string{"sh", "-c", `eval "` + argRefs + `"`, "sh"}, pieces...)
 }
 
@@ -158,8 +163,8 @@ func stringMapNode(values map[string]string) *yaml.Node {
 	return n
 }
 
-// findInvalidText returns the first string in the tree that is not UTF-8 or contains a NUL byte, or "". YAML
-// would encode it as binary.
+// findInvalidText returns the first string in the tree that is not UTF-8 or contains a NUL byte, or "" if
+// there is none. Such a string cannot be written into a manifest as plain text.
 func findInvalidText(n *yaml.Node) string {
 	if !utf8.ValidString(n.Value) || strings.ContainsRune(n.Value, 0) {
 		return n.Value

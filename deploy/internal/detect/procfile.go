@@ -10,10 +10,11 @@ type procfileEntry struct{ name, command string }
 
 var procfileLinePattern = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 
-// readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and other lines are
-// ignored. `web` becomes the function (the HTTP service that scales to zero), `release` a job, and every
-// other entry a long-running process. Without a `web` entry, webCommand is nil, and the caller detects it
-// from other files.
+// readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and lines that are not
+// "name: command" are ignored. `web` becomes the function (the HTTP service that scales to zero), `release` a
+// job, and every other entry a long-running process. Each command first activates the project's Python
+// virtual environment, if it has one. Without a `web` entry, plan.webCommand is nil, and the caller detects
+// it from other files.
 func (pr project) readProcfile() (plan appPlan) {
 	name := "Procfile"
 	if !pr.hasFile(name) {

@@ -21,7 +21,7 @@ const (
 type project struct {
 	dir          string
 	environ      []string
-	nameOverride string // chosen by the user; may be empty
+	nameOverride string // the function name that the user chose; empty for the default
 }
 
 func (pr project) hasFile(name string) bool {
@@ -73,6 +73,7 @@ func (pr project) isInstalled(program string) bool {
 	return err == nil
 }
 
+// getenv returns the value of a variable in environ, a list of NAME=value lines in which the last one wins.
 func (pr project) getenv(name string) string {
 	for _, line := range slices.Backward(pr.environ) {
 		if value, ok := strings.CutPrefix(line, name+"="); ok {

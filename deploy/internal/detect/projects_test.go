@@ -11,11 +11,11 @@ import (
 
 // packageWithScripts returns a project whose package.json has the given pairs of script name and command.
 func packageWithScripts(pairs ...string) files {
-	projectFiles := map[string]string{}
+	scripts := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
-		projectFiles[pairs[i]] = pairs[i+1]
+		scripts[pairs[i]] = pairs[i+1]
 	}
-	text, _ := json.Marshal(map[string]any{"scripts": projectFiles})
+	text, _ := json.Marshal(map[string]any{"scripts": scripts})
 	return files{"package.json": string(text)}
 }
 
@@ -28,13 +28,16 @@ func (projectFiles files) with(pairs ...string) files {
 	return projectFiles
 }
 
-type commandCase struct {
-	files       files
-	wantCommand string
+// projectCase is a project, as a map from path to file content, and what Detect should make of it.
+type projectCase struct {
+	files files
+	// want is the start command or, if Detect should fail, a part of its error message.
+	want string
 }
 
 // checkCommands writes each case's files to a new directory, and checks the start command that Detect finds.
-func checkCommands(t *testing.T, environ []string, cases map[string]commandCase) {
+// environ usually comes from environWith, whose PATH holds only stubs of the named programs.
+func checkCommands(t *testing.T, environ []string, cases map[string]projectCase) {
 	t.Helper()
 	for name, c := range cases {
 		dir := t.TempDir()
@@ -45,13 +48,14 @@ func checkCommands(t *testing.T, environ []string, cases map[string]commandCase)
 			continue
 		}
 		mustReadManifest(t, dir, detected)
-		if got := detected.Functions[0].Command; got != c.wantCommand {
-			t.Errorf("%s: got %q, want %q", name, got, c.wantCommand)
+		if got := detected.Functions[0].Command; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
+// The `start` script of package.json is preferred to `dev`, unless it needs build output that does not exist.
+func TestDevScriptIsChosenWhenBuildOutputIsMissing(t *testing.T) {
 	t.Parallel()
 	const dev, start = "npm run dev", "npm start"
 	nextProject := func(start string, moreScripts ...string) files {
@@ -66,7 +70,7 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 		with("server.js", `const BUILD_PATH = "./build/server/index.js"`)
 	nuxt := packageWithScripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
 	vitePreviewProject := packageWithScripts("dev", "vite", "start", "vite preview")
-	checkCommands(t, environWith(t, "npm"), map[string]commandCase{
+	checkCommands(t, environWith(t, "npm"), map[string]projectCase{
 		"new Next.js":          {nextProject("next start"), dev},
 		"after next dev":       {nextProject("next start").with(".next/dev/trace", "", ".next/build-manifest.json", ""), dev},
 		"built Next.js":        {nextProject("next start").with(".next/BUILD_ID", "x"), start},
@@ -107,14 +111,17 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 	})
 }
 
+// An asset script is a script of package.json that only builds CSS or JavaScript and serves nothing. It must
+// not be chosen as the start command if the project has a real application.
 func TestAssetScriptsDoNotHideTheApplication(t *testing.T) {
 	t.Parallel()
+	// flask is the command for flaskHello, the source of a minimal Flask application.
 	const flask = "python3 -m flask --app app run --port $PORT"
 	page := files{
 		"package.json": "{}", "index.html": `<script defer src="./app.js?v=2"></script>`, "app.js": "document.title = 'x'",
 	}
 	jekyll := files{"_config.yml": "", "index.html": "---\n---\n"}
-	checkCommands(t, environWith(t, "npm", "python3"), map[string]commandCase{
+	checkCommands(t, environWith(t, "npm", "python3"), map[string]projectCase{
 		"Symfony with Encore": {packageWithScripts("dev", "encore dev").with("public/index.php", ""),
 			"php -S 127.0.0.1:$PORT -t public"},
 		"Flask with Tailwind": {packageWithScripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py",
@@ -150,7 +157,8 @@ func TestPythonEnvironments(t *testing.T) {
 	const uvicorn = " -m uvicorn main:app --port $PORT"
 	app := files{"main.py": fastapiHello}
 	pathVariable := environWith(t, "python3", "uv", "poetry")[0]
-	checkCommands(t, []string{pathVariable, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]commandCase{
+	checkCommands(t, []string{pathVariable, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]projectCase{
+		// venvPython is the path of the interpreter in the project's virtual environment.
 		"venv over conda's base": {app.with(venvPython, ""), venvPython + uvicorn},
 		"uv":                     {app.with("uv.lock", ""), "uv run python" + uvicorn},
 		"uv with a venv":         {app.with("uv.lock", "", venvPython, ""), venvPython + uvicorn},
@@ -160,7 +168,7 @@ func TestPythonEnvironments(t *testing.T) {
 	})
 	checkCommands(t, []string{
 		pathVariable, "CONDA_PREFIX=/conda/envs/shop", "CONDA_DEFAULT_ENV=shop",
-	}, map[string]commandCase{
+	}, map[string]projectCase{
 		"an activated conda environment": {app.with(venvPython, "", "uv.lock", ""), "python3" + uvicorn},
 	})
 }
@@ -177,7 +185,7 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 	hugo := files{"hugo.toml": ""}
 	quarkus := " " + strings.Join(quarkusFlags, " ")
 	const urls = " -- --urls http://127.0.0.1:$PORT"
-	checkCommands(t, environWith(t), map[string]commandCase{
+	checkCommands(t, environWith(t), map[string]projectCase{
 		"Cargo": {cargo, "cargo run"},
 		"renamed binary": {cargo.with("Cargo.toml",
 			shopCargoTOML+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
@@ -246,7 +254,7 @@ func TestSpringBootGetsItsPortAndWrapper(t *testing.T) {
 func TestUndetectedProjectsGetAdvice(t *testing.T) {
 	t.Parallel()
 	packages := files{"apps/web/package.json": `{"scripts":{"dev":"vite"}}`, "apps/lib/package.json": `{}`}
-	for name, c := range map[string]commandCase{
+	for name, c := range map[string]projectCase{
 		"Dockerfile": {files{"Dockerfile": ""}, "docker run"},
 		"compose file": {files{"Dockerfile": "", "compose.yaml": ""},
 			"compose.yaml. To scale its services to zero, see docs/compose.md"},
@@ -266,8 +274,8 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 		dir := t.TempDir()
 		c.files.write(t, dir)
 		_, err := Detect(dir, nil, environWith(t, "npm"))
-		if err == nil || !strings.Contains(err.Error(), c.wantCommand) {
-			t.Errorf("%s: %v, want advice with %q", name, err, c.wantCommand)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want advice with %q", name, err, c.want)
 		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// fragments make up the random files: text that the detectors look for, and text that tends to break parsers.
+// fragments make up the random files: text that the detectors look for, including the sources of minimal
+// applications (flaskHello to goMain), and text that tends to break parsers.
 var fragments = []string{
 	"web: ", "worker: ", "release: ", "a:b", "\n", "\r\n", " ", "\t", "{port}", "${port}", "${A}", "$${", "${",
 	"{replica}", "#", "'", `"`, "\\", "\x00", "\xff", "\xff\xfe", "\ufeff", "\u2028", "\u0085", "é", "日本",
@@ -40,6 +41,7 @@ func TestRandomProjectsYieldValidManifestOrError(t *testing.T) {
 	}
 	t.Logf("SEED=%d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
+	// environWith returns an environment whose PATH holds only stubs of these programs.
 	environ, detectedCount := environWith(t, "npm", "python3", "go"), 0
 	for range 500 {
 		dir, content := t.TempDir(), files{}
@@ -66,6 +68,7 @@ func TestRandomProjectsYieldValidManifestOrError(t *testing.T) {
 		if len(m.Functions) != 1 || len(app.Functions) != 1 || len(m.Functions[0].Command) == 0 {
 			t.Fatalf("%q, %q: %+v", content, argv, app)
 		}
+		// A single argument is exempt, because Detect may treat it as a shell line.
 		if len(argv) > 1 && !slices.Equal(m.Functions[0].Command, argv) {
 			t.Fatalf("%q runs %q", argv, m.Functions[0].Command)
 		}

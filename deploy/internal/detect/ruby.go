@@ -4,8 +4,9 @@ import "regexp"
 
 var sinatraRequirePattern = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
 
-// detectRuby returns the start command of a Rails, Rack or Sinatra application. Rails and Sinatra read PORT,
-// while rackup needs a flag.
+// detectRuby returns the start command of a Rails, Rack or Sinatra application, or nil if the project is none
+// of these. Rails and Sinatra read PORT, while rackup needs a flag, in which SlimFaas replaces {port} at each
+// start.
 func detectRuby(pr project) (*startCommand, error) {
 	withBundleExec := func(command ...string) []string {
 		if pr.hasFile("Gemfile") && pr.isInstalled("bundle") {

@@ -20,18 +20,20 @@ var (
 	cargoDefaultTargetPattern = regexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
 )
 
-// detectCargo returns the command that runs the binary of a Cargo package or workspace. Rust has no
-// convention for choosing the port, so the supervisor detects the port that the program opens.
+// detectCargo returns the command that runs the binary of a Cargo package or workspace, or nil if there is no
+// binary. The command passes no port: Rust has no convention for that, so SlimFaas detects the port that the
+// program opens.
 func detectCargo(pr project) (*startCommand, error) {
-	const name = "Cargo.toml"
-	manifest := tomlCommentPattern.ReplaceAllString(pr.readFile(name), "")
+	const cargoFile = "Cargo.toml"
+	cargoTOML := tomlCommentPattern.ReplaceAllString(pr.readFile(cargoFile), "")
 	binaries := pr.cargoBinaries(".")
-	if len(binaries) == 1 || cargoDefaultTargetPattern.MatchString(manifest) {
-		return &startCommand{argv: []string{"cargo", "run"}, detectedFrom: name}, nil
+	if len(binaries) == 1 || cargoDefaultTargetPattern.MatchString(cargoTOML) {
+		return &startCommand{argv: []string{"cargo", "run"}, detectedFrom: cargoFile}, nil
 	}
 	memberDirByBinary := map[string]string{} // the directory of each binary's workspace member
-	members := cargoMembersPattern.FindStringSubmatch(manifest)
+	members := cargoMembersPattern.FindStringSubmatch(cargoTOML)
 	if len(binaries) == 0 && members != nil {
+		// maxDirEntries serves here only as a generous limit on the number of matches.
 		for _, pattern := range tomlStringPattern.FindAllStringSubmatch(members[1], maxDirEntries) {
 			for _, dir := range pr.glob(pattern[1]) {
 				for _, binary := range pr.cargoBinaries(dir) {
@@ -46,14 +48,14 @@ func detectCargo(pr project) (*startCommand, error) {
 	binary, ok := chooseServerBinary(binaries, path.Base(pr.dir))
 	if !ok {
 		return nil, fmt.Errorf("%s has several binaries (%s): choose one, as in `slimfaas up -- cargo run --bin %s`",
-			name, joinTruncated(binaries), binaries[0])
+			cargoFile, joinTruncated(binaries), binaries[0])
 	}
 	command := []string{"cargo", "run", "--bin", binary}
 	// Without --manifest-path, Cargo would look only in the root package.
-	if dir := memberDirByBinary[binary]; dir != "" && cargoPackageNamePattern.MatchString(manifest) {
-		command = append(command, "--manifest-path", path.Join(dir, name))
+	if dir := memberDirByBinary[binary]; dir != "" && cargoPackageNamePattern.MatchString(cargoTOML) {
+		command = append(command, "--manifest-path", path.Join(dir, cargoFile))
 	}
-	return &startCommand{argv: command, detectedFrom: name}, nil
+	return &startCommand{argv: command, detectedFrom: cargoFile}, nil
 }
 
 // chooseServerBinary picks the binary with a name that servers usually have, or else the only binary. It
@@ -69,13 +71,13 @@ func chooseServerBinary(names []string, projectName string) (string, bool) {
 
 // cargoBinaries returns the names of the binary targets of the package in dir.
 func (pr project) cargoBinaries(dir string) []string {
-	manifest := tomlCommentPattern.ReplaceAllString(pr.readFile(path.Join(dir, "Cargo.toml")), "")
-	pkg := cargoPackageNamePattern.FindStringSubmatch(manifest)
+	cargoTOML := tomlCommentPattern.ReplaceAllString(pr.readFile(path.Join(dir, "Cargo.toml")), "")
+	pkg := cargoPackageNamePattern.FindStringSubmatch(cargoTOML)
 	if pkg == nil {
 		return nil
 	}
 	var names, declaredSources []string
-	for _, table := range cargoBinTablePattern.FindAllStringSubmatch(manifest, maxDirEntries) {
+	for _, table := range cargoBinTablePattern.FindAllStringSubmatch(cargoTOML, maxDirEntries) {
 		if m := cargoBinNamePattern.FindStringSubmatch(table[1]); m != nil {
 			names = append(names, m[1])
 		}

@@ -27,7 +27,10 @@ type writerEvidence struct {
 	appWroteJustBefore bool // the application wrote something just before the change
 }
 
-// classifier decides whether the application or the user changed a file.
+// classifier decides whether a file was changed by the user, which should restart the application that runs
+// from the watched directory, or by that application itself, which should not.
+//
+// File names are relative to dir. The maps that accumulate files hold at most maxPendingChanges entries each.
 type classifier struct {
 	dir     string
 	monitor writeMonitor
@@ -37,7 +40,7 @@ type classifier struct {
 	lastRestartAt       time.Time              // when a change last triggered a restart
 	writtenAtEveryStart map[string]bool        // files that change at every start
 	writtenByApp        map[string]bool        // files whose last change came from the application
-	fingerprints        map[string]fingerprint // of files that changed recently
+	fingerprints        map[string]fingerprint // size and checksum of the end of recently changed files
 }
 
 func newClassifier(o Options) *classifier {
@@ -55,7 +58,7 @@ func (c *classifier) recordRestartTrigger(names []string, now time.Time) {
 	restartCounts := make(map[string]int, len(names))
 	for _, name := range names {
 		restartCounts[name] = 0
-		if restartCount, wasReported := c.consecutiveRestarts[name]; wasReported &&
+		if restartCount, triggeredLastRestart := c.consecutiveRestarts[name]; triggeredLastRestart &&
 			now.Sub(c.lastRestartAt) < restartWindow {
 			restartCounts[name] = restartCount + 1
 		}
@@ -63,9 +66,9 @@ func (c *classifier) recordRestartTrigger(names []string, now time.Time) {
 	c.consecutiveRestarts, c.lastRestartAt = restartCounts, now
 }
 
-// rememberFingerprint records a checksum of the end of a recently modified data file, so that isAppWrite can
-// recognize a later append. Appends need this because the kernel counts a write only when it dirties a clean
-// page (see ioCounters), and a recently written page may still be dirty.
+// rememberFingerprint records a checksum of the end of a recently modified file that is not source code, so
+// that isAppWrite can recognize a later append. Appends need this because the kernel counts a write only when
+// it dirties a clean page (see ioCounters), and a recently written page may still be dirty.
 func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay ||
 		sourceFilePattern.MatchString(info.Name()) {
@@ -79,6 +82,7 @@ func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 
 // isAppWrite reports whether the application made the change that was just seen in a file.
 func (c *classifier) isAppWrite(name string, now time.Time) bool {
+	// Logs, databases and compiler output are always attributed to the application.
 	if generatedFilePattern.MatchString(name) {
 		return true
 	}
@@ -93,6 +97,7 @@ func (c *classifier) isAppWrite(name string, now time.Time) bool {
 		return c.writtenByApp[name] ||
 			evidencePointsToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, false), c.writtenAtEveryStart[name])
 	}
+	// A write to a page that is still dirty does not show in the kernel's count of dirtied bytes.
 	mayBeInDirtyPages := c.writtenByApp[name] ||
 		info.Mode().IsRegular() && c.fingerprints[name].wasAppendedTo(path, info.Size())
 	byApp := evidencePointsToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, mayBeInDirtyPages),

@@ -14,7 +14,7 @@ import (
 // procFS returns the proc file system, which is opened on first use.
 var procFS = sync.OnceValues(procfs.NewDefaultFS)
 
-// maxProcesses limits the processes of one application that are inspected.
+// maxProcesses is the number of processes at which withDescendants stops looking for more.
 const maxProcesses = 200
 
 // ioCounters holds the write counters of /proc/PID/io.
@@ -73,8 +73,9 @@ func filesOpenForWriting(pids []int) map[string]bool {
 			if err != nil || !strings.HasPrefix(path, "/") || out[path] {
 				continue
 			}
+			// The link has the owner's write bit (0o200) if the descriptor is open for writing.
 			if linkInfo, err := os.Lstat(filepath.Join(procDir, "fd", f.Name())); err == nil && linkInfo.Mode()&0o200 != 0 {
-				out[strings.TrimSuffix(path, " (deleted)")] = true // the link's mode reflects the open mode
+				out[strings.TrimSuffix(path, " (deleted)")] = true // the kernel's suffix for an unlinked file
 			}
 		}
 	}

@@ -15,14 +15,15 @@ import (
 // reportTimeout is generous, to allow for a busy machine.
 const reportTimeout = 10 * time.Second
 
-// project is a temporary directory under watch.
+// project is a temporary directory under watch. A report is one call of Watch's callback, with the sorted
+// paths of the files that changed together.
 type project struct {
 	t       *testing.T
 	dir     string
 	reports chan string // the first path of each report
 
-	extraFiles []string // for Options.ExtraFiles
-	outputLog  string   // for Options.ListOutputLogs
+	extraFiles []string // absolute paths to watch even if they are ignored or outside dir
+	outputLog  string   // the file that receives the application's stdout and stderr, if any
 }
 
 func newProject(t *testing.T, files map[string]string) *project {
@@ -34,7 +35,8 @@ func newProject(t *testing.T, files map[string]string) *project {
 	return p
 }
 
-// startWatch runs Watch until the test ends, and returns once it is active.
+// startWatch runs Watch until the test ends, and returns once it is active. listPIDs returns the processes of
+// the application, whose own writes Watch must not report.
 func (p *project) startWatch(listPIDs func() []int) {
 	p.t.Helper()
 	ctx, stop := context.WithCancel(p.t.Context())
@@ -138,6 +140,7 @@ func TestWatchReportsUserEdits(t *testing.T) {
 		{"overwritten in place", "echo 2 >app.py", "app.py"},
 		{"replaced by rename", "echo 3 >.app.py.tmp; mv .app.py.tmp app.py", "app.py"},
 		{"as sed does", "sed -i s/3/4/ app.py", "app.py"},
+		// Vim creates a file named 4913 to test whether the directory is writable.
 		{"as vim does", "touch 4913; rm 4913; mv app.py app.py~; echo 5 >app.py; rm app.py~", "app.py"},
 		{
 			"as JetBrains' editors do", "echo 6 >app.py___jb_tmp___; mv app.py app.py___jb_old___; " +
@@ -210,6 +213,7 @@ func TestIgnoreRulesIncludeParentDirectories(t *testing.T) {
 	r.loadGitignore(".")
 	var watched []string
 	for _, name := range []string{"a.js", "a.out.js", "secret.js", "x.js", "lib/x.js", "lib/a.js"} {
+		// The second argument of isIgnored tells whether the path is a directory.
 		if !r.isIgnored(name, false) {
 			watched = append(watched, name)
 		}
@@ -219,7 +223,7 @@ func TestIgnoreRulesIncludeParentDirectories(t *testing.T) {
 	}
 }
 
-// The directory has 10,000 files, or 100,000 with SLIMFAAS_FULL.
+// The directory has 10,000 files, or 100,000 if the environment variable SLIMFAAS_FULL is set.
 func TestWatchHandlesLargeDirectory(t *testing.T) {
 	t.Parallel()
 	size := 10_000

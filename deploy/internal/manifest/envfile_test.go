@@ -46,6 +46,7 @@ func TestEnvFiles(t *testing.T) {
 			t.Errorf("%q is %q, %v, expected %q", content, got, err, want)
 		}
 	}
+	// An error must name the line without quoting it. "hunter2" stands for a secret.
 	for content, line := range map[string]string{
 		"A=1\nhunter2": "line 2 is not", "A=\"x\ny\"\nhunter2 x=": "line 3 is not",
 		"\n\nA=\"hunter2\n": "line 3 begins a value", "A='x' hunter2": "line 1 has more",
@@ -60,6 +61,7 @@ func TestEnvFiles(t *testing.T) {
 func TestShellTakesPrecedenceOverEnvFiles(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"A=shell", "B=same"})
+	// shadowed lists the variables for which the shell's value hides a different value in a file.
 	shadowed, err := vars.LoadEnvFiles([]string{
 		writeEnvFile(t, "A=file\nB=same\nC=first\nD=1"), writeEnvFile(t, "C=second"),
 	})
@@ -74,6 +76,8 @@ func FuzzEnvFile(f *testing.F) {
 	f.Add("A='{port}'\nB=\"${A}\\${HOME}\"\nC=#${B}\x00\n")
 	f.Fuzz(func(t *testing.T, content string) {
 		lines, lastInvalidLine := strings.Count(content, "\n")+strings.Count(content, "\r")+1, 0
+		// ${NAME} is looked up in the overrides (nil here), then on earlier lines, then in the defaults
+		// (HOME).
 		values, invalid := parseEnvFile(content, nil, Variables{"HOME": "/home/me"})
 		for _, invalidLine := range invalid {
 			if invalidLine.lineNumber <= lastInvalidLine || invalidLine.lineNumber > lines {
@@ -82,6 +86,9 @@ func FuzzEnvFile(f *testing.F) {
 			lastInvalidLine = invalidLine.lineNumber
 		}
 		for name, value := range values {
+			// The parser uses NUL as an internal escape marker. None may remain once Expand has filled in
+			// {port} and {replica}, here with 1 and 0. maxExpandedBytes limits what ${NAME} references may
+			// add.
 			if strings.ContainsRune(Expand(value, 1, 0), 0) || len(value) > 2*len(content)+maxExpandedBytes {
 				t.Errorf("%s is %q", name, value)
 			}
@@ -89,8 +96,8 @@ func FuzzEnvFile(f *testing.F) {
 	})
 }
 
-// An environmentFile overrides the shell, and `environment:` overrides the file. Warnings never quote its
-// content.
+// The manifest's `environment:` overrides its environmentFile. Warnings never quote the file's content, in
+// which "hunter2" stands for a secret.
 func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 	t.Parallel()
 	file := writeEnvFile(t, "A=file\nB=${B}\nhunter2\nC='3'\n")

@@ -11,6 +11,7 @@ import (
 	"time"
 )
 
+// manifestWithEnvFile sets the variable OWN itself, which takes precedence over a value in .env.
 const manifestWithEnvFile = `
 functions:
   api: {command: x, environmentFile: .env, environment: {OWN: manifest}}
@@ -27,8 +28,9 @@ func writeFile(t *testing.T, path, content string) {
 	}
 }
 
-// readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its functions, jobs and
-// processes through JSON, as `slimfaas up` does when it sends them to the supervisor.
+// readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its Parts (the functions, jobs
+// and processes) through JSON, as `slimfaas up` does when it sends them to the supervisor, the process that
+// runs them. It also returns the manifest's warnings.
 func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	t.Helper()
 	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifestWithEnvFile), nil)
@@ -52,6 +54,7 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	file := filepath.Join(dir, ".env")
 	writeFile(t, file, "TOKEN=old\nREMOVED=1\nOWN=file\n")
 	p, _ := readAsSupervisor(t, dir)
+	// Environment is a snapshot from when the manifest was read. Older supervisors use only that.
 	if got := p.Functions[0].Environment; !maps.Equal(got, Variables{"TOKEN": "old", "REMOVED": "1", "OWN": "manifest"}) {
 		t.Errorf("a supervisor of an earlier release would get %q", got)
 	}
@@ -62,6 +65,7 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 		"function": p.Functions[0].LoadEnvironment, "job": p.Jobs[0].LoadEnvironment,
 		"process": p.Processes[0].LoadEnvironment,
 	} {
+		// The argument of LoadEnvironment is the inherited environment, to which ${NAME} may refer.
 		got, warnings := load([]string{"HOME=/home/me", "TOKEN=shell"})
 		if !maps.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", kind, got, want)
@@ -80,6 +84,7 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	}
 }
 
+// An older `slimfaas up` sends no EnvironmentFile, so LoadEnvironment returns Environment as it is.
 func TestLoadEnvironmentOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	p, err := DecodeParts([]byte(`{"Functions":[{"Name":"api","Command":["x"],"Environment":{"A":"1"}}]}`), nil)
@@ -113,6 +118,7 @@ func TestSingleQuotesProtectPlaceholders(t *testing.T) {
 	writeFile(t, filepath.Join(dir, ".env"), "FORMAT='{port}/{replica}'\nBOTH={port} ${FORMAT}\n")
 	p, _ := readAsSupervisor(t, dir)
 	env, _ := p.Functions[0].LoadEnvironment(nil)
+	// Expand replaces {port} with 5000 and {replica} with 1, except where they were in single quotes.
 	if got := Expand(env["BOTH"], 5000, 1); got != "5000 {port}/{replica}" {
 		t.Errorf("function: %q", got)
 	}
@@ -126,6 +132,7 @@ func TestEnvFileExpansionIsBounded(t *testing.T) {
 	t.Parallel()
 	file := writeEnvFile(t, "A=0123456789\n"+strings.Repeat("A=${A}${A}\n", 100)+"LAST=1\n")
 	env, warnings := Function{EnvironmentFile: file}.LoadEnvironment(nil)
+	// The one warning beyond the limit says how many more lines were ignored.
 	if len(env["A"]) > maxExpandedBytes || env["LAST"] != "1" || len(warnings) != maxEnvFileWarnings+1 {
 		t.Errorf("A has %d bytes, LAST is %q, warnings: %q", len(env["A"]), env["LAST"], warnings)
 	}
@@ -150,6 +157,7 @@ func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
 	}
 }
 
+// In the files of --env-file, ${NAME} takes the shell's value even if a file defines NAME too.
 func TestEnvFileFlagExpandsWithShellPrecedence(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"HOST=shell"})

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// firstClientTimeout is how long a stack waits for its first client before it stops.
+	// firstClientTimeout is how long a stack (a local SlimFaas with everything it runs) waits for its first
+	// client (see clientSet) before it stops.
 	firstClientTimeout = 5 * time.Second
 	// unpublishTimeout is how long to wait for the edges (the proxies) to stop routing to a removed function.
 	unpublishTimeout = 2 * time.Second
@@ -29,8 +30,9 @@ const (
 // errNoClients is the cause with which a stack stops when it has no clients left.
 var errNoClients = errors.New("no clients left")
 
-// clientSet tracks the clients of a stack: the `slimfaas up` commands that have added a project to it. The
-// stack runs as long as it has a client.
+// clientSet tracks the clients of a stack: the `slimfaas up` commands that have added a project to it. A
+// project is a directory with the functions, jobs and processes of its manifest, which manifest.Parts holds.
+// The stack runs as long as it has a client.
 type clientSet struct {
 	stopStack func(error)
 
@@ -41,7 +43,7 @@ type clientSet struct {
 	sessionByName   map[nameEntry]*clientSession // the client that currently uses each name
 }
 
-// clientSession holds the names that one client uses.
+// clientSession holds the names of one client's functions, jobs and processes.
 type clientSession struct {
 	names     []nameEntry
 	isLeaving bool // the client has disconnected, but its processes may still be running
@@ -173,6 +175,8 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	if !s.clients.addClient() {
 		return localapi.ErrStopping
 	}
+	// With ExactNames, the user chose the function names, so they are taken back from projects that used them
+	// earlier. conflictReasons explains, by name, why that was not possible.
 	conflictReasons := map[string]string{}
 	if request.ExactNames {
 		conflictReasons = s.reclaimNames(ctx, request, projectParts.Functions)
@@ -191,6 +195,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			Jobs:    assignedNames[jobKind],
 			Renamed: s.clients.explainRenames(assignedNames[functionKind], conflictReasons),
 			URL:     s.url, Dashboard: s.internalURL(),
+			// clientMessages are the notes that every client prints, whatever its project.
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
 		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
@@ -214,7 +219,8 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	return err
 }
 
-// pausedFunctionMessages returns a note for the client about each of its functions that is paused.
+// pausedFunctionMessages returns a note for the client about each of its functions that the user has paused,
+// and that therefore does not start.
 func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []string) {
 	for i := range functions {
 		if name := functions[i].Name; s.plan.stateDir.isPaused(name) {
@@ -224,9 +230,11 @@ func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []s
 	return notes
 }
 
-// startProject starts a project's functions, jobs and processes, either all of them or none.
+// startProject starts a project's functions, jobs and processes, either all of them or none. It returns the
+// restarters that keep the manifest's long-running processes alive.
 func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range projectParts.Functions {
+		// Make the function reachable at NAME.localhost.
 		projectParts.Functions[i] = f.WithHost()
 	}
 	processPorts := make([]int, len(projectParts.Processes))
@@ -242,6 +250,7 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 			}
 		}
 	}
+	// The fleet runs the replicas of all functions, except that the user runs those with a DebugURL.
 	if err := s.fleet.Add(projectParts.Functions); err != nil {
 		return nil, err
 	}
@@ -293,8 +302,10 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.fleet.Remove(functions, func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
+		// Private functions cannot be waited for, because the edges omit them from the list that pollEdges
+		// fetches.
 		publicFunctions := slices.DeleteFunc(slices.Clone(projectParts.Functions), func(f manifest.Function) bool {
-			return f.Spec.DefaultVisibility == function.Private // the edges do not list private functions to the supervisor
+			return f.Spec.DefaultVisibility == function.Private
 		})
 		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
 		wg.Wait() // wait for the jobs first, because `slimfaas up` exits as soon as the functions are gone

@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// The kinds of things that have a name in a stack.
+// The kinds of things that have a name in a stack: a local SlimFaas, which several projects can share. A
+// project is a directory with a manifest.
 const (
 	functionKind = "function"
 	jobKind      = "job"
@@ -21,8 +22,8 @@ const (
 // maxNameLength is the length limit of a name, by kind.
 var maxNameLength = map[string]int{functionKind: 63, jobKind: 30, processKind: 63}
 
-// nameEntry records which project owns a name. Async calls are stored under function names, so a project must
-// keep its names, whichever other projects run in between.
+// nameEntry records which project owns a name. Queued asynchronous requests are stored under the function's
+// name, so a project must get the same names at its next start, even if other projects have run in between.
 type nameEntry struct {
 	Kind         string `json:"kind"`
 	Name         string `json:"name"` // the name that is unique within the stack

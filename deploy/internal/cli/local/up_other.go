@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
-// up always fails, because a local stack needs process groups and signals.
+// up would run the manifest as a local stack: SlimFaas and the functions as processes on this machine. It
+// always fails on this platform, because a stack needs process groups and signals.
 func (o *options) up(*cobra.Command, *manifest.Manifest) error {
 	return errors.New("the local stack runs on Linux and macOS only; `make up` starts SlimFaas in containers here")
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// detectApplication generates the manifest for the project in dir. If name or argv is not empty, it replaces
-// the detected function name or start command. It fails if the executable of a start command is missing,
-// because every start would fail.
+// detectApplication generates the manifest for the project in dir. A non-empty name replaces the detected
+// function name, and a non-empty argv the detected start command. environ holds the NAME=value lines that the
+// application inherits. It fails if the executable of a start command is missing, because every start would
+// fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
 	detected, err := detect.DetectWithName(name, dir, argv, environ)
 	if err != nil {
@@ -23,6 +24,7 @@ func detectApplication(name, dir string, argv, environ []string) (*application, 
 		return nil, err
 	}
 	for _, f := range m.Functions {
+		// A function with a DebugURL is a process that the user starts, so it needs no executable.
 		if _, err := lookpath.FindExecutable(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
 			return nil, err
 		}

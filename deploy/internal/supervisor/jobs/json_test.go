@@ -15,10 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Scalers of other releases read these events, and other releases read and write the result files.
+// The JSON must not change: a scaler (the component that requests job runs) of another SlimFaas release may
+// read these events, and other releases read and write the result files.
 func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Parallel()
 	resultsDir := t.TempDir()
+	// testdata/ends holds the result file of a finished run named "earlier".
 	if err := os.CopyFS(resultsDir, os.DirFS("testdata/ends")); err != nil {
 		t.Fatal(err)
 	}
@@ -30,17 +32,21 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
+	// watch.First holds the events that describe the initial state, and watch.Next delivers later ones.
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
 	readEvents := func(count int) {
 		for range count {
 			transcript.Write(<-watch.Next)
 		}
 	}
+	// "pinned" is an arbitrary run name. Epoch is the scaler's fencing token: once the runner has seen 5, it
+	// must reject 4, also as the second argument of DropRun.
 	request := wire.LocalRunStart{Name: "pinned", ID: "2", Job: "script", Epoch: 5, Run: []byte(`{}`)}
 	if _, err := r.StartRun(request); err != nil {
 		t.Fatal(err)
 	}
 	readEvents(3)
+	// The run has now been pending, running and failed, so its result file exists.
 	resultFile, err := os.ReadFile(filepath.Join(resultsDir, "pinned.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -56,5 +62,6 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	readEvents(3)
+	// The numbers with 13 digits are Unix times in milliseconds.
 	testkit.CompareGolden(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(transcript.String(), "NOW"))
 }

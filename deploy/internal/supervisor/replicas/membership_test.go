@@ -17,6 +17,7 @@ import (
 func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	t.Parallel()
 	var other manifest.Function
+	// newFixture starts a fleet (the manager of all replicas) with one function, which the callback copies.
 	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { other = *f })
 	other.Name += "-other"
 	if err := fixture.fleet.Add([]manifest.Function{other}); err != nil {
@@ -44,6 +45,8 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 		callDone <- err
 	}()
 	<-callStarted
+	// Remove calls the callback after it has withdrawn the function from routing, and before it stops the
+	// replicas. Until they have exited, Status still lists the function beside the other one.
 	fixture.fleet.Remove([]string{fixture.functionName}, func() {
 		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
 			return fixture.fleet.hasConnections(fixture.fleet.removedWorkloads)

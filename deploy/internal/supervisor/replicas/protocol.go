@@ -51,6 +51,7 @@ func (evidence *protocolEvidence) record(now time.Time, err error, isDirect bool
 		// Databases log each HTTP request as an error, so the delay between probes doubles each time.
 		elapsed := now.Sub(evidence.closingConnsSince)
 		evidence.notHTTP = elapsed >= nonHTTPDetectionTime
+		// It is at least the shortest probe interval, and ends no later than nonHTTPDetectionTime does.
 		evidence.retryAt = now.Add(min(max(elapsed, earlyStartupProbeInterval), nonHTTPDetectionTime-elapsed))
 	default:
 		evidence.closingConnsSince = time.Time{}
@@ -79,7 +80,10 @@ var forwarderPrefixes = []string{
 }
 
 // servesDirectly reports whether the function itself, and not a port forwarder, accepts connections on port.
+// It returns false if that is unknown. The monitor m tracks the address and readiness of one replica's
+// process.
 func (m *monitor) servesDirectly(port int) bool {
+	// listeners tracks the process's listening sockets. It is nil if the user started the process.
 	if m.listeners == nil {
 		return false
 	}
@@ -87,6 +91,7 @@ func (m *monitor) servesDirectly(port int) bool {
 	if cached {
 		return isDirect
 	}
+	// The argument is the maximum age of a cached result.
 	sockets, err := ports.ListListenersCached(earlyStartupProbeInterval)
 	if err != nil {
 		return false
@@ -116,7 +121,8 @@ func isForwarder(program string) bool {
 
 // needsForwarderProbe reports whether a plain TCP readiness check would be unreliable, because the port
 // belongs to a port forwarder, which accepts connections before the function listens. It applies only if the
-// manifest configures no health check (fn.Guessed) and the monitor has fallen back to TCP.
+// manifest configures no health check (fn.Guessed), and the monitor has fallen back from the default path,
+// /health, to TCP.
 func (m *monitor) needsForwarderProbe() bool {
 	return m.workload.fn.Guessed && !m.health.usesDefaultPath && !m.health.wasEverReady && m.listeners != nil &&
 		m.port != 0 &&
@@ -140,6 +146,7 @@ func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Co
 // protocol. It ignores other probes.
 func (m *monitor) recordProbe(startedAt time.Time, port int, err error) {
 	h := m.health
+	// A check with an empty Path only connects to the port.
 	if !h.usesDefaultPath || h.nextCheck(startedAt).Path == "" {
 		return
 	}
@@ -166,6 +173,8 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 	if !h.usesDefaultPath || h.wasEverReady || !h.protocolByPort[m.port].notHTTP {
 		return false
 	}
+	// The function's main port is the expected one ($PORT or the annotation SlimFaas/Port), or the hardcoded
+	// one that it bound instead at an earlier start.
 	if h.defaultPathWorkedBefore && m.port != m.portSelector.expectedPort() &&
 		m.port != m.fleet.opts.StartupHistory.get(&m.workload.fn).HardcodedPort {
 		return false // the function is known to serve HTTP, so this is an auxiliary port, such as a debugger's
@@ -175,8 +184,10 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 	h.check, h.usesDefaultPath = tcpCheck(h.check), false
 	m.portSelector.noHTTPProbe = true
 	if m.port != m.portSelector.expectedPort() {
+		// The function chose this port itself, so the port selector should prefer it from now on.
 		m.portSelector.portAtLastStart = m.port
 	}
+	// Record in the startup history that later starts should not try /health.
 	m.rememberHealthPath(healthPathAbsent)
 	return true
 }
