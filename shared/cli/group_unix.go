@@ -22,9 +22,9 @@ type processGroup struct {
 	watchdogStdin io.WriteCloser
 }
 
-// startGroup starts a command in its own process group. If this process is in the foreground of the terminal
+// startInProcessGroup starts a command in its own process group. If this process is in the foreground of the terminal
 // on stdin, the new group becomes the foreground group, so that it can read input and receives Ctrl-C.
-func startGroup(command *exec.Cmd) (*processGroup, error) {
+func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
 	g := &processGroup{}
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {

@@ -11,7 +11,7 @@ import (
 // to exit gracefully.
 type processGroup struct{ process *os.Process }
 
-func startGroup(command *exec.Cmd) (*processGroup, error) {
+func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
 	if err := command.Start(); err != nil {
 		return nil, fmt.Errorf("starting the command: %w", err)
 	}

@@ -72,6 +72,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			if err == nil {
 				err = runHoldingLock(ctx, c, lockLease, args[1:])
 			}
+			// The lease has an ETag only if it holds the lock, as far as it knows. Otherwise a failed release
+			// is not reported.
 			if releaseErr := lockLease.release(context.WithoutCancel(ctx)); releaseErr != nil && lockLease.etag != "" {
 				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n",
 					args[0], formatDuration(*ttl), releaseErr)
@@ -91,7 +93,7 @@ func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, arg
 	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(lockLease.etag, `"`))
 	command.Stdin, command.Stdout, command.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 	command.WaitDelay = time.Second
-	group, err := startGroup(command)
+	group, err := startInProcessGroup(command)
 	if err != nil {
 		return exitError{err, exitCannotRun}
 	}

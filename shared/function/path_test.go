@@ -258,11 +258,12 @@ func TestNonWakingRequests(t *testing.T) {
 	if err := problems.Err(); err != nil {
 		t.Fatal(err)
 	}
+	// Each key is a method and a path. The pseudo-method WS stands for a WebSocket upgrade.
 	for request, wakes := range map[string]bool{
 		"GET /mcp": false, "POST /mcp": true, "WS /mcp": false, "WS /any": false, "GET /any": true,
 	} {
-		kind, path, _ := strings.Cut(request, " ")
-		if got := byMethod.Wakes(kind, path, ""); got != wakes {
+		methodOrWS, path, _ := strings.Cut(request, " ")
+		if got := byMethod.Wakes(methodOrWS, path, ""); got != wakes {
 			t.Errorf("%s wakes: %v", request, got)
 		}
 	}

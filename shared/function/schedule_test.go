@@ -139,7 +139,7 @@ func TestIdleTimeout(t *testing.T) {
 }
 
 // LastWake and IdleTimeout must not change before the time that NextScheduleChange returns.
-func TestNextScheduledMissesNoChange(t *testing.T) {
+func TestNextScheduleChangeMissesNoChange(t *testing.T) {
 	t.Parallel()
 	for _, schedule := range []string{
 		`{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30","07:00"],"ScaleDownTimeout":[{"Time":"8:00","Value":60},{"Time":"21:00","Value":10}]}}`,

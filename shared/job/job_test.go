@@ -257,7 +257,7 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 	}
 }
 
-func TestOwnerMayUseAnyImageAndSecret(t *testing.T) {
+func TestConfigurationOwnerMayUseAnyImageAndSecret(t *testing.T) {
 	c := mustParseConfiguration(t, `{"Image":"img:1"}`)
 	request := Request{Image: "other:2", Environments: []Variable{{Name: "S", SecretRef: &KeyRef{Name: "keys", Key: "k"}}}}
 	if _, err := c.NewRun(request, InternalCaller); err == nil {

@@ -76,8 +76,9 @@ func (s Schedule) StartUnixMs() int64 {
 	return max(1, since.UnixMilli())
 }
 
-// ParseSchedule parses one schedule. It rejects misspelled field names, because a schedule that silently runs
-// in the wrong time zone is noticed late.
+// ParseSchedule decodes one schedule. Unlike ParseSchedules, it neither calls Check nor limits the size, so
+// the result may be invalid. It does reject misspelled field names, because a schedule that silently runs in
+// the wrong time zone is noticed late.
 func ParseSchedule(body []byte) (Schedule, error) {
 	var schedule *Schedule
 	if err := decodeJSON(body, &schedule); err != nil {

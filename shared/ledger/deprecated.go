@@ -2,45 +2,47 @@ package ledger
 
 import "github.com/slimfaas/slimfaas/shared/wire"
 
-// EndsFolder is the former name of ResultDir.
+// EndsFolder is the path of a directory with one file per finished run of a job. It is the former name of
+// ResultDir.
 //
 // Deprecated: Use ResultDir.
 type EndsFolder = ResultDir
 
-// Keep is the former name of Save.
+// Keep writes the result of a finished run. It is the former name of Save.
 //
 // Deprecated: Use Save.
 func (f EndsFolder) Keep(result wire.LocalRun) error {
 	return f.Save(result)
 }
 
-// Forget is the former name of Remove.
+// Forget deletes the result of a run. It is the former name of Remove.
 //
 // Deprecated: Use Remove.
 func (f EndsFolder) Forget(name string) error {
 	return f.Remove(name)
 }
 
-// EndsFile is the former name of ResultFile.
+// EndsFile is the path of a single file with all finished runs. It is the former name of ResultFile.
 //
 // Deprecated: Use ResultFile.
 type EndsFile = ResultFile
 
-// Keep is the former name of Save.
+// Keep replaces the file's contents with results. It is the former name of Save.
 //
 // Deprecated: Use Save.
 func (f EndsFile) Keep(results []wire.LocalRun) error {
 	return f.Save(results)
 }
 
-// Scaled is the former name of ScaleResponse.
+// Scaled returns the response to a request to scale or wake the named function. It is the former name of
+// ScaleResponse.
 //
 // Deprecated: Use ScaleResponse.
 func (f *Functions) Scaled(name string) wire.LocalScaled {
 	return f.ScaleResponse(name)
 }
 
-// Ended is the former name of FinishedRuns.
+// Ended returns the finished runs, sorted by name. It is the former name of FinishedRuns.
 //
 // Deprecated: Use FinishedRuns.
 func (r *Runs) Ended() []wire.LocalRun {

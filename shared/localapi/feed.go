@@ -28,8 +28,9 @@ func NewFeed(log *slog.Logger) *Feed {
 	return &Feed{log: log, watchers: map[*Watcher]struct{}{}}
 }
 
-// Watch starts a watch. Watcher.First holds its initial snapshot: initialEvents, followed by a `synced` event
-// that marks their end, all with the given revision (sequence number). Later events arrive on the channel
+// Watch starts a watch, which receives each event encoded as a newline-terminated line of JSON. The slice
+// Watcher.First holds the initial snapshot: initialEvents, followed by a `synced` event that marks their end,
+// all with the given revision (sequence number). The lines of later events arrive on the channel
 // Watcher.Next. Call Unwatch to end the watch.
 func (f *Feed) Watch(initialEvents []wire.LocalEvent, revision uint64) *Watcher {
 	w := &Watcher{Next: make(chan []byte, watchBufferSize)}

@@ -7,33 +7,36 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Seldom is the former name of LogLimiter.
+// Seldom rate-limits log lines to one per second for each kind of line. It is the former name of LogLimiter.
 //
 // Deprecated: Use LogLimiter.
 type Seldom = LogLimiter
 
-// Describe is the former name of VersionLine.
+// Describe returns the output of `<program> version`: the program, version, revision if known, Go version and
+// platform. It is the former name of VersionLine.
 //
 // Deprecated: Use VersionLine.
 func Describe(program string) string {
 	return VersionLine(program)
 }
 
-// Logger is the former name of NewLogger.
+// Logger returns a logger that writes to w. It is the former name of NewLogger.
 //
 // Deprecated: Use NewLogger.
 func Logger(w io.Writer, level, format string) (*slog.Logger, error) {
 	return NewLogger(w, level, format)
 }
 
-// Registry is the former name of NewRegistry.
+// Registry returns a Prometheus registry with the Go runtime and process collectors, and slimfaas_build_info.
+// It is the former name of NewRegistry.
 //
 // Deprecated: Use NewRegistry.
 func Registry(program string) *prometheus.Registry {
 	return NewRegistry(program)
 }
 
-// Surface is the former name of DescribeMetrics.
+// Surface returns one line per metric of the collectors, with its label names. It is the former name of
+// DescribeMetrics.
 //
 // Deprecated: Use DescribeMetrics.
 func Surface(collectors ...prometheus.Collector) (lines []string) {

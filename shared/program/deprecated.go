@@ -1,11 +1,12 @@
 package program
 
-// Failure is the former name of ExitStatusError.
+// Failure is an error that chooses the program's exit status. It is the former name of ExitStatusError.
 //
 // Deprecated: Use ExitStatusError.
 type Failure = ExitStatusError
 
-// Misusef is the former name of UsageErrorf.
+// Misusef returns an ExitStatusError with the status ExitUsage, for an invalid command line. It is the former
+// name of UsageErrorf.
 //
 // Deprecated: Use UsageErrorf.
 func Misusef(format string, values ...any) error {

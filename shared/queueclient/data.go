@@ -13,7 +13,10 @@ import (
 
 // ForwardDataRequest forwards a request of the /data API (the key-value and file store) to the queue's
 // leader. A write that may have been applied fails with ErrOutcomeUnknown; after any other error, nothing was
-// changed. If r is a write, the client may still use it after returning, so the caller must not modify it.
+// changed.
+//
+// For a GET or a dry-run upload (r.Trial), it overwrites r.WaitMs with the remaining wait time. Any other
+// request is a write, which the client may still use after returning, so the caller must not modify it.
 func (c *Client) ForwardDataRequest(
 	ctx context.Context, r *wire.DataRequest,
 ) (*wire.DataResponse, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ListDead returns a page of dead letters.
+// ListDead returns a page of dead letters, which are async calls that failed permanently.
 //
 // Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) ListDead(ctx context.Context, r *wire.ListDeadRequest) (*wire.ListDeadResponse, error) {
@@ -59,43 +59,50 @@ func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*
 	return callLeaderAtMostOnce(ctx, c, "cancelling calls", bulkOperationTimeout, call)
 }
 
-// HandIn is the former name of SubmitStats.
+// HandIn sends a report of usage statistics to the queue's leader. The times in the report are milliseconds
+// since origin. It is the former name of SubmitStats.
 //
 // Deprecated: Use SubmitStats.
 func (c *Client) HandIn(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	return c.SubmitStats(ctx, r, origin)
 }
 
-// ErrOlder is the former name of ErrLeaderTooOld.
+// ErrOlder means that the leader runs an older release that does not support the operation. It is the former
+// name of ErrLeaderTooOld.
 //
 // Deprecated: Use ErrLeaderTooOld.
 var ErrOlder = ErrLeaderTooOld
 
-// Trouble is the former name of DemandWithHealth.
+// Trouble is like Demand, but its report also has the data needed to detect health issues, such as the age of
+// waiting calls. It is the former name of DemandWithHealth.
 //
 // Deprecated: Use DemandWithHealth.
 func (c *Client) Trouble(ctx context.Context) (*wire.DemandReport, error) {
 	return c.DemandWithHealth(ctx)
 }
 
-// Ask is the former name of ForwardOperatorRequest.
+// Ask forwards an HTTP request of the operator API to the queue's Raft leader. It is the former name of
+// ForwardOperatorRequest.
 //
 // Deprecated: Use ForwardOperatorRequest.
 func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 	return c.ForwardOperatorRequest(ctx, r)
 }
 
-// ErrNotHandedOver is the former name of ErrNotApplied.
+// ErrNotHandedOver means that the operation was not applied and never will be. It is the former name of
+// ErrNotApplied.
 //
 // Deprecated: Use ErrNotApplied.
 var ErrNotHandedOver = ErrNotApplied
 
-// ErrUnknown is the former name of ErrOutcomeUnknown.
+// ErrUnknown means that the operation may have been applied, or may still be. It is the former name of
+// ErrOutcomeUnknown.
 //
 // Deprecated: Use ErrOutcomeUnknown.
 var ErrUnknown = ErrOutcomeUnknown
 
-// AskData is the former name of ForwardDataRequest.
+// AskData forwards a request of the /data API (the key-value and file store) to the queue's leader. It is the
+// former name of ForwardDataRequest.
 //
 // Deprecated: Use ForwardDataRequest.
 func (c *Client) AskData(
@@ -104,7 +111,9 @@ func (c *Client) AskData(
 	return c.ForwardDataRequest(ctx, r)
 }
 
-// JobWork is the former name of ListJobWork.
+// JobWork returns what the scaler needs in order to execute jobs: the runs that have started, the queued runs
+// that it may start, the runs that r names, and the next page of cron schedules. It is the former name of
+// ListJobWork.
 //
 // Deprecated: Use ListJobWork.
 func (c *Client) JobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {

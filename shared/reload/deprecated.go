@@ -1,6 +1,6 @@
 package reload
 
-// Every is the former name of Interval.
+// Every is how often Watch polls for changes. It is the former name of Interval.
 //
 // Deprecated: Use Interval.
 const Every = Interval

@@ -75,7 +75,7 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 	case http.StateNew:
 		c.acceptedAt = time.Now()
 		if _, isTracked := ct.openConns[c]; isTracked || c.evicted {
-			return nil // already tracked: the fast path has passed this connection to net/http
+			return nil // already tracked: the fast path (our own HTTP/1.1 server) has passed it to net/http
 		}
 		ct.openConns[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
 		overAddressLimit := ct.addAndCheckAddressLimit(c)

@@ -14,8 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// FastPathBufferSize is the size of a fast path connection's read buffer, in bytes. A request that is larger,
-// or whose header does not arrive in one read, is served by net/http.
+// FastPathBufferSize is the size, in bytes, of a connection's read buffer on the fast path, which serves
+// simple HTTP/1.1 requests without net/http's server. A request that is larger, or whose header does not
+// arrive in one read, is served by net/http.
 const FastPathBufferSize = 4 << 10
 
 // fastPath serves simple requests (common HTTP/1.1 requests that are complete in the read buffer; see

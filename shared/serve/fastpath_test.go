@@ -17,7 +17,7 @@ import (
 )
 
 // fastPathEnv is the environment variable that is set when this package's tests run a second time, with the
-// fast path.
+// fast path, which serves simple HTTP/1.1 requests without net/http's server.
 const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
 // newServer calls New, with the fast path enabled in the second run of the tests.

@@ -37,7 +37,8 @@ func TestMonitorSleepsUntilDeadlineOrSignal(t *testing.T) {
 	})
 }
 
-// newFakeConn returns a connection without a socket that has gone through the given states.
+// newFakeConn returns a connection without a socket that has gone through the given states. onFastPath marks
+// it as served by the fast path, which bypasses net/http's server.
 func newFakeConn(tracker *connTracker, onFastPath bool, states ...http.ConnState) *conn {
 	c := &conn{TCPConn: &net.TCPConn{}}
 	c.onFastPath.Store(onFastPath)

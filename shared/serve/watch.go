@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// A Watch closes an io.Closer when the client of a request disconnects. It is like context.AfterFunc on the
-// request's context, at a tenth of the cost. The zero value is ready for use.
+// A Watch watches a request's connection, and closes an io.Closer when the client disconnects. It is like
+// context.AfterFunc on the request's context, at a tenth of the cost. The zero value is ready for use.
 //
 // net/http detects a disconnect with a background read, which it starts and aborts for every request. That
 // accounts for a twelfth of the cost of a proxied call. A Watch that starts before that read suppresses it.
@@ -39,8 +39,8 @@ const (
 )
 
 // Start watches the client of r. It returns false and watches nothing if the request cannot be watched: it
-// uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. A
-// stopped Watch may be started again.
+// uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. It
+// also returns false if the connection already has a Watch. A stopped Watch may be started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	// BodyOf returns nil unless the whole body is already buffered in memory.
 	if r.ProtoMajor != 1 || r.TLS != nil || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
@@ -52,9 +52,13 @@ func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	}
 	w.conn, w.closer = c, closer
 	w.state.Store(watchStarted)
+	// The fast path serves simple HTTP/1.1 requests without net/http's server, and so without its background
+	// read.
 	w.backgroundReadSkipped.Store(c.onFastPath.Load())
+	// A connection has one Watch at a time. On the fast path, the request's context starts one of its own
+	// when its Done method is called; see requestContext.
 	if !c.disconnectWatch.CompareAndSwap(nil, w) {
-		return false // the request's context is already watching; see requestContext
+		return false
 	}
 	c.wakeMonitor.Send()
 	if c.readFailed.Load() || c.closed.Load() { // the client has already disconnected

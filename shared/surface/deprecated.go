@@ -1,16 +1,19 @@
 package surface
 
-// Null is the former name of NullableSuffix.
+// Null follows the type in the description of a JSON field that may be null. It is the former name of
+// NullableSuffix.
 //
 // Deprecated: Use NullableSuffix.
 const Null = NullableSuffix
 
-// Sometimes is the former name of OptionalSuffix.
+// Sometimes follows the type in the description of a JSON field that may be omitted. It is the former name of
+// OptionalSuffix.
 //
 // Deprecated: Use OptionalSuffix.
 const Sometimes = OptionalSuffix
 
-// JSON is the former name of DescribeJSON.
+// JSON returns one line for each field that encoding/json writes for the type of value. It is the former name
+// of DescribeJSON.
 //
 // Deprecated: Use DescribeJSON.
 func JSON(linePrefix string, value any) []string {

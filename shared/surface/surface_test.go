@@ -28,7 +28,7 @@ type response struct {
 	secret       int
 }
 
-func TestJSONListsFieldsAsEncoded(t *testing.T) {
+func TestDescribeJSONListsFieldsAsEncoded(t *testing.T) {
 	t.Parallel()
 	lines := surface.DescribeJSON("json GET /x", []response{{secret: 1}})
 	want := []string{

@@ -89,7 +89,7 @@ type followerFixture struct {
 	leaderTable   *Table // the leading scaler's table
 	followerTable *Table
 	follower      *Follower
-	// epoch and seq are the version of the leader's most recent record.
+	// epoch (the leader's term) and seq are the version of the leader's most recent record.
 	epoch uint64
 	seq   uint64
 
@@ -172,7 +172,8 @@ func (f *followerFixture) changeRecord(name string, deleted, lostOnBus bool) {
 	}
 }
 
-// advanceWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
+// advanceWithDigests advances the clock by the given number of seconds, and in each publishes a digest, the
+// checksum of the leader's table.
 func (f *followerFixture) advanceWithDigests(seconds int) {
 	for range seconds {
 		d := f.leaderTable.Digest()

@@ -235,7 +235,8 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 	}
 }
 
-// Whichever records are lost, duplicated or reordered, a pull makes both the tables and their digests equal.
+// Whichever records are lost, duplicated or reordered, a pull makes both the tables and their digests
+// (checksums) equal.
 func TestTablesConverge(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {

@@ -5,54 +5,57 @@ import (
 	"time"
 )
 
-// Work is the former name of Recover.
+// Work makes disk writes succeed again. It is the former name of Recover.
 //
 // Deprecated: Use Recover.
 func (d *FragileDisk) Work() {
 	d.Recover()
 }
 
-// Forget is the former name of DropCache.
+// Forget remounts the file system, which loses data that exists only in the page cache, as a power failure
+// does. It is the former name of DropCache.
 //
 // Deprecated: Use DropCache.
 func (d *FragileDisk) Forget() {
 	d.DropCache()
 }
 
-// Pinned is the former name of CompareGolden.
+// Pinned compares got with the named golden file in testdata. It is the former name of CompareGolden.
 //
 // Deprecated: Use CompareGolden.
 func Pinned(t testing.TB, name, got string) {
 	CompareGolden(t, name, got)
 }
 
-// Again is the former name of RerunWithEnv.
+// Again runs the package's tests again in a child process in which the given environment variable is set to
+// 1. Tests that match the pattern skip are left out. It is the former name of RerunWithEnv.
 //
 // Deprecated: Use RerunWithEnv.
 func Again(t *testing.T, variable, skip string) {
 	RerunWithEnv(t, variable, skip)
 }
 
-// Every is the former name of PollInterval.
+// Every is the interval at which Eventually and Consistently poll. It is the former name of PollInterval.
 //
 // Deprecated: Use PollInterval.
 const Every = PollInterval
 
-// Stays is the former name of Consistently.
+// Stays polls for the given duration, and fails the test as soon as condition returns false. It is the former
+// name of Consistently.
 //
 // Deprecated: Use Consistently.
 func Stays(t testing.TB, duration time.Duration, what string, condition func() bool) {
 	Consistently(t, duration, what, condition)
 }
 
-// Cut is the former name of ResetConnections.
+// Cut resets all open connections. It is the former name of ResetConnections.
 //
 // Deprecated: Use ResetConnections.
 func (p *Proxy) Cut() {
 	p.ResetConnections()
 }
 
-// Set is the former name of SetFaults.
+// Set replaces the network faults that the proxy injects. It is the former name of SetFaults.
 //
 // Deprecated: Use SetFaults.
 func (p *Proxy) Set(f Faults) {

@@ -12,19 +12,21 @@ import (
 // Deprecated: Use [atomicfile.Write].
 func Replace(path string, content []byte) error { return atomicfile.Write(path, content) }
 
-// Carries is the former name of PeerHasName.
+// Carries reports whether the peer of a connection presented a certificate with the DNS name. It is the
+// former name of PeerHasName.
 //
 // Deprecated: Use PeerHasName.
 func Carries(s *tls.ConnectionState, name string) bool {
 	return PeerHasName(s, name)
 }
 
-// Site is the former name of PublicCertificate.
+// Site is the server certificate of a public listener, which does not ask clients for certificates. It is the
+// former name of PublicCertificate.
 //
 // Deprecated: Use PublicCertificate.
 type Site = PublicCertificate
 
-// OpenSite is the former name of OpenPublicCertificate.
+// OpenSite loads a PEM certificate chain and its key. It is the former name of OpenPublicCertificate.
 //
 // Deprecated: Use OpenPublicCertificate.
 func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {

@@ -132,7 +132,7 @@ func TestHost(t *testing.T) {
 }
 
 // The same items result whichever separator, quoting or padding is used.
-func TestListAcceptsAnySeparator(t *testing.T) {
+func TestSplitListAcceptsAnySeparator(t *testing.T) {
 	yieldsSameItems := func(numbers []uint8, variant uint8) bool {
 		want := make([]string, 0, len(numbers))
 		for _, n := range numbers {

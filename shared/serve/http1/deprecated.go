@@ -6,52 +6,58 @@ import (
 	"sync/atomic"
 )
 
-// Whole is the former name of BufferedBody.
+// Whole returns the content of a body that is already in memory, and otherwise nil. It is the former name of
+// BufferedBody.
 //
 // Deprecated: Use BufferedBody.
 func Whole(body io.ReadCloser) []byte {
 	return BufferedBody(body)
 }
 
-// Answer is the former name of ResponseWriter.
+// Answer is an http.ResponseWriter that writes to a connection without net/http's server. It is the former
+// name of ResponseWriter.
 //
 // Deprecated: Use ResponseWriter.
 type Answer = ResponseWriter
 
-// NewAnswer is the former name of NewResponseWriter.
+// NewAnswer returns a writer for one response on conn. If shuttingDown is set, the response has "Connection:
+// close". It is the former name of NewResponseWriter.
 //
 // Deprecated: Use NewResponseWriter.
 func NewAnswer(conn net.Conn, shuttingDown *atomic.Bool) *Answer {
 	return NewResponseWriter(conn, shuttingDown)
 }
 
-// Field is the former name of ParseField.
+// Field parses a line of the form `Name: value`, and returns the name in canonical form. It is the former
+// name of ParseField.
 //
 // Deprecated: Use ParseField.
 func Field(line string) (name, value string, ok bool) {
 	return ParseField(line)
 }
 
-// Printable is the former name of IsPrintable.
+// Printable reports whether s contains only visible ASCII characters, spaces and tabs. It is the former name
+// of IsPrintable.
 //
 // Deprecated: Use IsPrintable.
 func Printable(s string) bool {
 	return IsPrintable(s)
 }
 
-// Length is the former name of ParseContentLength.
+// Length parses a Content-Length, and returns -1 unless it has 1 to 15 decimal digits. It is the former name
+// of ParseContentLength.
 //
 // Deprecated: Use ParseContentLength.
 func Length(digits string) (length int64) {
 	return ParseContentLength(digits)
 }
 
-// Requests is the former name of RequestParser.
+// Requests parses successive requests, reusing its memory. It is the former name of RequestParser.
 //
 // Deprecated: Use RequestParser.
 type Requests = RequestParser
 
-// Responses is the former name of ResponseParser.
+// Responses parses successive responses, reusing its memory. It is the former name of ResponseParser.
 //
 // Deprecated: Use ResponseParser.
 type Responses = ResponseParser
