@@ -54,7 +54,7 @@ func newRootCommand(environ []string, ports []int) *cobra.Command {
 		"ask the SlimFaas in this namespace of Kubernetes")
 	c.AddCommand(connector.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),
 		up.New(environ),
-		up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
+		up.NewDown(environ), up.NewInit(environ), up.NewSuperviseCommand(environ))
 	c.AddCommand(hiddenCommands()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
 		connector.extendLogsCommand(logs)

@@ -36,7 +36,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 		// With "auto", SlimFaas picks a free port for the process.
 		setField(node, "port", stringNode("auto"))
 		// A name that is too short for a manifest gets the suffix "-process".
-		setField(processes, usedNames.claimUnique(padShortName(toHostLabel(entry.name), "-process")), node)
+		setField(processes, usedNames.addUnique(padShortName(toHostLabel(entry.name), "-process")), node)
 	}
 	if plan.releaseCommand != "" {
 		node := mappingNode()

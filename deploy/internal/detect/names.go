@@ -67,7 +67,7 @@ func padShortName(name, suffix string) string {
 type nameSet map[string]bool
 
 // addUnique adds name to the set and returns it, with a number appended if it was taken.
-func (n nameSet) claimUnique /*→addUnique*/ (name string) string {
+func (n nameSet) addUnique(name string) string {
 	uniqueName := name
 	for i := 2; n[uniqueName]; i++ {
 		suffix := fmt.Sprintf("-%d", i)

@@ -13,7 +13,7 @@ import (
 // EDGE_CORS_ALLOW_ORIGIN, the web origins that may call its functions, and EDGE_OWN_HOSTS, further host names
 // under which SlimFaas is reached. All projects (the directories in which `slimfaas up` runs) share one edge
 // (the proxy), so these settings have to be attached to the functions.
-func originAnnotations /*→corsAndHostAnnotations*/ (environ []string) (map[string]string, error) {
+func corsAndHostAnnotations(environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {
 		switch name, value, _ := strings.Cut(line, "="); name {

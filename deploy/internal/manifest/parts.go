@@ -33,7 +33,7 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	if err := json.Unmarshal(text, &p); err != nil {
 		return p, fmt.Errorf("reading functions, jobs and processes: %w", err)
 	}
-	defaultAnnotations, err := originAnnotations(inheritedEnv)
+	defaultAnnotations, err := corsAndHostAnnotations(inheritedEnv)
 	if err != nil {
 		return p, err
 	}

@@ -22,4 +22,4 @@ func NewInit(environ []string) *cobra.Command { return up.NewInit(environ) }
 
 // NewSupervisor returns the hidden command that runs the shared stack: the user's one background instance of
 // SlimFaas, to which `slimfaas up` adds applications.
-func NewSupervisor(environ []string) *cobra.Command { return up.NewSupervisor(environ) }
+func NewSupervisor(environ []string) *cobra.Command { return up.NewSuperviseCommand(environ) }

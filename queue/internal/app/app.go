@@ -172,14 +172,14 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
 		TokensByRole:       a.secrets.tokens,
-		MaxUnfinishedCalls: c.MaxUnfinished, SharePercent: c.SharePercent,
+		MaxUnfinishedCalls: c.MaxUnfinished, QuotaPercent: c.SharePercent,
 		MaxIdempotencyKeys: c.MaxKeys,
 		MaxUploadBytes:     c.MaxUploadBytes, MaxStatsBytes: c.StatsBytes,
 		// Workers are clients that connect to an edge (the reverse proxy) to serve a function. These two
 		// settings limit for how long, and how many, function names are kept after their last worker has
 		// disconnected.
 		WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
-		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
+		MaxUnusedWorkerNames: c.MaxDisconnectedWorkerNames,
 		// Data limits the values and files that users store through the /data API.
 		Data: dataapi.Limits{
 			MaxBytes: c.StoreBytes, MaxIdempotencyKeys: c.MaxKeys, UploadIdleTimeout: c.UploadIdle,

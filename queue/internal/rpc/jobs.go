@@ -290,7 +290,7 @@ func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Config
 // quota of anonymous external callers.
 func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult {
 	quota := maxUnfinishedRuns
-	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
+	if percent := s.config.QuotaPercent; percent > 0 && percent < 100 {
 		quota = maxUnfinishedRuns / 100 * int(percent)
 	}
 	var totalRuns, runsOfJob, anonymousRuns int

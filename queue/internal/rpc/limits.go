@@ -62,9 +62,9 @@ func (su *submission) refuseOverQuota() {
 }
 
 // quotaOf returns the part of limit that one function, or all anonymous external callers together, may use:
-// SharePercent percent of it. It returns 0 if no quota applies.
+// QuotaPercent percent of it. It returns 0 if no quota applies.
 func (c *Config) quotaOf(limit uint64) uint64 {
-	if p := c.SharePercent; limit > 0 && p > 0 && p < 100 {
+	if p := c.QuotaPercent; limit > 0 && p > 0 && p < 100 {
 		return max(1, limit/100*p+limit%100*p/100)
 	}
 	return 0
@@ -82,12 +82,12 @@ func (a *quotaChecker) computeQuota(freeBytes int64) fsm.Usage {
 
 // CheckResultQuota returns the reason why a response of the given size cannot be stored for c, or "" if it
 // can. Stored responses may use at most half of a quota, so that callers who keep all results can still
-// submit calls. percent is Config.SharePercent, and freeBytes is Node.AvailableBytes.
+// submit calls. percent is Config.QuotaPercent, and freeBytes is Node.AvailableBytes.
 func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, responseBytes uint64) string {
 	if freeBytes <= 0 {
 		return "the disk of the queue is nearly full"
 	}
-	a := quotaChecker{config: &Config{SharePercent: percent}, totalUsage: m.TotalUsage()}
+	a := quotaChecker{config: &Config{QuotaPercent: percent}, totalUsage: m.TotalUsage()}
 	quota := a.computeQuota(freeBytes)
 	functionQuota := quota
 	if c.External {

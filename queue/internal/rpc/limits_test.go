@@ -21,7 +21,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 			ID: raftcmd.ID{byte(raftIndex + 1)}, Function: function, Payload: make([]byte, size), External: isAnonymous,
 		}
 		checker := quotaChecker{
-			machine: m, config: &Config{SharePercent: 50}, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
+			machine: m, config: &Config{QuotaPercent: 50}, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
 			addedByFunction: map[string]fsm.Usage{},
 		}
 		checker.quota = checker.computeQuota(freeBytes - usedBytes)
@@ -61,7 +61,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	}
 	// An uploaded body counts too, and so do earlier accepts of the same batch.
 	checker := quotaChecker{
-		machine: m, config: &Config{SharePercent: 50}, totalUsage: m.TotalUsage(), addedByFunction: map[string]fsm.Usage{},
+		machine: m, config: &Config{QuotaPercent: 50}, totalUsage: m.TotalUsage(), addedByFunction: map[string]fsm.Usage{},
 		quota: fsm.Usage{Bytes: 500},
 	}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}

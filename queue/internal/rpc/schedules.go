@@ -132,7 +132,7 @@ func linkReplacedSchedules(newSchedules, existing []*wire.JobSchedule) {
 // of anonymous external callers. replaced are the schedules that the added ones supersede.
 func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.OpResult {
 	quota := maxSchedules
-	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
+	if percent := s.config.QuotaPercent; percent > 0 && percent < 100 {
 		quota = maxSchedules / 100 * int(percent)
 	}
 	var totalCount, anonymousCount int

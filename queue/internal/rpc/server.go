@@ -138,12 +138,12 @@ type Config struct {
 	// MaxUnusedWorkerNames limits the function names that are retained after their last worker has left. It
 	// applies to each party that registers workers, such as the holder of an API key or a namespace. Beyond
 	// it, the oldest names without stored calls are deleted. 0 means no limit.
-	MaxDepartedNames/*→MaxUnusedWorkerNames*/ int
+	MaxUnusedWorkerNames int
 	// MaxUnfinishedCalls limits the unfinished calls of all functions together. 0 means no limit.
 	MaxUnfinishedCalls uint64
 	// QuotaPercent is the percentage of the queue's capacity, in calls, bytes and idempotency keys, that one
 	// function may use. All anonymous external callers together have the same quota. 0 and 100 mean no quota.
-	SharePercent/*→QuotaPercent*/ uint64
+	QuotaPercent uint64
 	// MaxIdempotencyKeys limits the stored idempotency keys; beyond it, calls with a new key are refused. 0
 	// means no limit.
 	MaxIdempotencyKeys uint64

@@ -26,7 +26,7 @@ type workerNameTracker struct {
 	mu           sync.Mutex
 	claimedNames map[string]bool // names claimed since the last check; nil unless this node is the leader
 	// ownersOverQuota holds the owners of names (API key holders or namespaces, see workerfsm.QuotaOwner)
-	// that exceed Config.MaxDepartedNames, because their departed names still have stored calls and cannot be
+	// that exceed Config.MaxUnusedWorkerNames, because their departed names still have stored calls and cannot be
 	// deleted.
 	ownersOverQuota map[string]bool
 }
@@ -113,7 +113,7 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 	}
 }
 
-// deleteExpiredNames deletes departed names that have expired or exceed Config.MaxDepartedNames, until ctx is
+// deleteExpiredNames deletes departed names that have expired or exceed Config.MaxUnusedWorkerNames, until ctx is
 // canceled.
 func (s *Server) deleteExpiredNames(ctx context.Context) {
 	defer s.workerNames.setOwnersOverQuota(nil)
@@ -128,7 +128,7 @@ func (s *Server) deleteExpiredNames(ctx context.Context) {
 			}
 			toDelete = workerfsm.ExpiredNames(m, time.Now().UnixMilli())
 			var toEvict []string
-			toEvict, ownersOverQuota = workerfsm.Evictions(m, s.config.MaxDepartedNames)
+			toEvict, ownersOverQuota = workerfsm.Evictions(m, s.config.MaxUnusedWorkerNames)
 			toDelete = append(toDelete, toEvict...)
 		})
 		s.workerNames.setOwnersOverQuota(ownersOverQuota)

@@ -13,9 +13,9 @@ import (
 
 var errUnsupportedOS = errors.New("`slimfaas up` runs on Linux and macOS; `make up` starts SlimFaas in containers here")
 
-// NewSupervisor returns a command that always fails. On Linux and macOS, this hidden command runs SlimFaas in
+// NewSuperviseCommand returns a command that always fails. On Linux and macOS, this hidden command runs SlimFaas in
 // the background for `slimfaas up`, and the argument is the environment.
-func NewSupervisor([]string) *cobra.Command {
+func NewSuperviseCommand([]string) *cobra.Command {
 	return &cobra.Command{
 		Use: SuperviseCommand, Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
 		RunE: func(*cobra.Command, []string) error { return errUnsupportedOS },

@@ -21,7 +21,7 @@ import (
 // NewSuperviseCommand returns the hidden command that `slimfaas up` starts in the background to run a stack:
 // the SlimFaas processes, to which each `slimfaas up` then adds its project as a client. Its arguments are
 // the state directory and the stack's settings as JSON.
-func NewSupervisor /*→NewSuperviseCommand*/ (environ []string) *cobra.Command {
+func NewSuperviseCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this",
 		Hidden: true,

@@ -22,16 +22,16 @@ import (
 // The store keeps a payload on its own, in a block (a bbolt value that packs several small values), or as a
 // reference to the payload's location in the Raft log.
 type payloadModel struct {
-	t       *testing.T
-	store   *Store
-	dir     string
-	rand    *rand.Rand
-	live    map[uint64][]byte
-	deleted map[uint64]bool
-	lastSeq uint64
-	index/*→lastLogIndex*/ uint64
-	log    *wal.Log // the Raft log; nil if the store keeps all payloads in its own file
-	logDir string
+	t            *testing.T
+	store        *Store
+	dir          string
+	rand         *rand.Rand
+	live         map[uint64][]byte
+	deleted      map[uint64]bool
+	lastSeq      uint64
+	lastLogIndex uint64
+	log          *wal.Log // the Raft log; nil if the store keeps all payloads in its own file
+	logDir       string
 }
 
 func (m *payloadModel) randomBytes(size int) []byte {
@@ -47,14 +47,14 @@ func (m *payloadModel) randomBytes(size int) []byte {
 func (m *payloadModel) commitRandomLayer() {
 	m.t.Helper()
 	var ops []fsm.Op
-	m.index++
+	m.lastLogIndex++
 	entry := []byte("an entry")
 	put := func(seq uint64, payload []byte) {
 		m.live[seq] = payload
 		delete(m.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
 		if m.log != nil && m.rand.IntN(8) > 0 { // the others model stored responses, which are not in the log
-			op.LogLocation = fsm.LogLocation{Index: m.index, Offset: uint32(len(entry))}
+			op.LogLocation = fsm.LogLocation{Index: m.lastLogIndex, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
 		ops = append(ops, op)
@@ -99,11 +99,11 @@ func (m *payloadModel) commitRandomLayer() {
 		put(1+m.rand.Uint64N(m.lastSeq), m.randomBytes(m.rand.IntN(2000)))
 	}
 	if m.log != nil {
-		if err := m.log.Append(m.index, [][][]byte{{entry}}); err != nil {
+		if err := m.log.Append(m.lastLogIndex, [][][]byte{{entry}}); err != nil {
 			m.t.Fatal(err)
 		}
 	}
-	if err := errors.Join(m.store.Commit(m.index, ops), m.store.Flush(m.index)); err != nil {
+	if err := errors.Join(m.store.Commit(m.lastLogIndex, ops), m.store.Flush(m.lastLogIndex)); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -111,7 +111,7 @@ func (m *payloadModel) commitRandomLayer() {
 // compactLog compacts the log up to a random index, as a node does.
 func (m *payloadModel) compactLog() {
 	m.t.Helper()
-	upTo := m.rand.Uint64N(m.index + 1)
+	upTo := m.rand.Uint64N(m.lastLogIndex + 1)
 	if err := errors.Join(m.store.CopyPayloadsFromLog(upTo), m.log.TruncateFront(upTo)); err != nil {
 		m.t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func (m *payloadModel) open() {
 	if m.log != nil {
 		log = walAdapter{m.log}
 	}
-	s, err := Open(m.dir, m.index, log)
+	s, err := Open(m.dir, m.lastLogIndex, log)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -285,8 +285,8 @@ func TestRandomPayloadOperationsMatchModel(t *testing.T) {
 		model.deleted[seq] = true
 	}
 	clear(model.live)
-	model.index++
-	if err := errors.Join(model.store.Commit(model.index, ops), model.store.Flush(model.index)); err != nil {
+	model.lastLogIndex++
+	if err := errors.Join(model.store.Commit(model.lastLogIndex, ops), model.store.Flush(model.lastLogIndex)); err != nil {
 		t.Fatal(err)
 	}
 	if blocks := model.checkStore(); blocks != 0 {

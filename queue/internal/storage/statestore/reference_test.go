@@ -51,7 +51,7 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 	if layersWithReferences < 20 || blocks < 3 {
 		t.Errorf("%d layers with references, never more than %d blocks: this tests nothing", layersWithReferences, blocks)
 	}
-	if err := model.store.CopyPayloadsFromLog(model.index); err != nil {
+	if err := model.store.CopyPayloadsFromLog(model.lastLogIndex); err != nil {
 		t.Fatal(err)
 	}
 	model.checkStore()
@@ -65,7 +65,7 @@ func newModelWithReference(t *testing.T) (model *payloadModel, payload []byte) {
 	t.Helper()
 	model = newPayloadModel(t, 1, true)
 	payload = model.randomBytes(1000)
-	model.index, model.lastSeq = 1, 7
+	model.lastLogIndex, model.lastSeq = 1, 7
 	op := fsm.Op{
 		Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, LogLocation: fsm.LogLocation{Index: 1, Offset: 5},
 	}
@@ -179,7 +179,7 @@ func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 			}
 		})
 	}
-	for upTo := range model.index {
+	for upTo := range model.lastLogIndex {
 		if err := errors.Join(model.store.CopyPayloadsFromLog(upTo+1), model.log.TruncateFront(upTo+1)); err != nil {
 			t.Error(err)
 		}
