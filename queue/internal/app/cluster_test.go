@@ -34,8 +34,8 @@ func (c *cluster) stopNode(node *testNode) {
 	node.shutdown(c.t)
 }
 
-// A grant assigns one attempt of an async call to an edge. After a leader change, the edge reconnects and
-// lists the attempts that it is still running.
+// A grant assigns one attempt of an async call to an edge, the proxy process that sends the call to a
+// replica. After a leader change, the edge reconnects and lists the attempts that it is still running.
 func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	t.Parallel()
 	// The cluster has three queue nodes, and function "f" has one ready replica, "f-0".
@@ -63,13 +63,15 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 		Id: runningGrant.GetId(), Fence: runningGrant.GetFence(),
 	})
 	client = c.clientAs("edge", newLeader)
+	// welcome is the leader's first message on the edge's stream.
 	if reconnectedEdge.welcome.GetSession() != edge.welcome.GetSession() {
 		t.Fatalf("session %d, was %d", reconnectedEdge.welcome.GetSession(), edge.welcome.GetSession())
 	}
 	reconnectedEdge.respond(runningGrant, 200) // the edge resends its result to the new leader
 	reconnectedEdge.expectAck(runningGrant, wire.Code_CODE_OK)
 	c.waitForFinalState(client, runningGrant.GetId(), stateSucceeded, 1) // after one attempt
-	// a second heartbeat that omits the lost attempt makes the queue grant the call again
+	// The edge omitted the lost attempt when it reconnected, and now omits it from a heartbeat too. The queue
+	// grants the call again without counting that attempt, so its number is still 1.
 	reconnectedEdge.sendRunningAttempts()
 	retryGrant := reconnectedEdge.nextGrant()
 	if string(retryGrant.GetId()) != string(lostGrant.GetId()) || retryGrant.GetTryNumber() != 1 {
@@ -91,6 +93,7 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
+	// Allow one retry, after 0 seconds.
 	c.putFunction("f", withRetryDelays(0), "f-0")
 	oldLeader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
 	id := c.submitCall(c.clientAs("edge", oldLeader), "f")
@@ -254,6 +257,7 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 		wire.Code_CODE_CONFLICT {
 		t.Errorf("an edge opens a session under a scaler's name, which ends the scaler's: %v", r)
 	}
+	// tryAttachEdge returns nil unless the leader accepts the stream. The 1 is the edge's capacity.
 	if e := c.tryAttachEdge(leader, "scaler-0", "a", 1); e != nil {
 		t.Error("an edge has a stream under a scaler's name")
 	}
@@ -321,6 +325,7 @@ func TestScalerLockFailover(t *testing.T) {
 		// the installation ID may be written concurrently
 		t.Errorf("%d refusals have written %d entries", attempts, newEntries)
 	}
+	// This function has the default settings and no replicas, so its call stays queued.
 	c.putFunction("sleeps", nil)
 	c.submitCall(c.clientAs("edge", leader), "sleeps")
 	if holder, other := heartbeat(sessionA), heartbeat(sessionB); holder.GetLockTaken() || !other.GetLockTaken() ||
@@ -410,7 +415,8 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := resp.Msg
-	// History holds the time of each function's last recorded activity.
+	// Overrides holds the replica counts set with SetScale, and History the time of each function's last
+	// recorded activity.
 	if len(m.GetOverrides()) != 1 || m.GetOverrides()[0].GetReplicas() != 3 || len(m.GetHistory()) != 1 {
 		t.Fatalf("facts %v", m)
 	}
@@ -418,6 +424,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		t.Errorf("activity is %d ms old", age)
 	}
 	demand, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{}))
+	// Full marks a complete report, as opposed to one that lists only changes.
 	if err != nil || !demand.Msg.GetFull() || len(demand.Msg.GetFunctions()) != 1 {
 		t.Errorf("demand %v, %v", demand, err)
 	}
@@ -529,6 +536,7 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 		return true
 	})
 	leader.node.View(func(m *fsm.Machine) {
+		// IsBalanced checks that every accepted call is counted as either finished or unfinished.
 		if n := m.CountersOf("f"); !n.IsBalanced() || n.Succeeded != callers*callsPerCaller {
 			t.Errorf("counters %+v", n)
 		}

@@ -19,7 +19,8 @@ func (a *App) onTableChange(entry *table.Entry) {
 		a.dispatcher.OnFunctionChanged(storedName)
 	}
 	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHomeNamespace() {
-		// Wake recordHomeNamespace, which waits for the first Kubernetes workload.
+		// Wake recordHomeNamespace. The signal means "there is a Kubernetes workload, and the home namespace
+		// is still unset".
 		a.homeNamespaceUnset.Send()
 	}
 }
@@ -36,6 +37,7 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 	record := a.findOldestWorkload()
 	for ; record == nil; record = a.findOldestWorkload() {
 		select {
+		// onTableChange has seen a Kubernetes workload.
 		case <-a.homeNamespaceUnset:
 		case <-ctx.Done():
 			return
@@ -53,8 +55,9 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 			return
 		}
 	}
-	// The watched namespaces may have changed meanwhile, so make the dispatcher look up every function again
-	// under both its names.
+	// A function's stored name equaled its name in the table until now, but from here on depends on the home
+	// namespace. The two can differ if the scaler began to watch other namespaces during the proposal. So
+	// make the dispatcher look up every function again, under its table name and its stored name.
 	for _, entry := range a.functionTable.All() {
 		a.dispatcher.OnFunctionChanged(entry.Record.GetName())
 		a.dispatcher.OnFunctionChanged(a.nameResolver.StoredName(entry.Record.GetName(), entry.Record.GetWorkload()))

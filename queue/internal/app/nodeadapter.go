@@ -38,6 +38,7 @@ func toRPCError(err error) error {
 	case errors.As(err, &notLeader):
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		// The context ended before the request was passed to Raft, so nothing was proposed.
 		return fmt.Errorf("not handed over: %w", err)
 	default:
 		return err
@@ -79,7 +80,8 @@ func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.AppliedIndex(), CommitIndex: n.CommitIndex(),
 	}
 	status.LeaderApi = n.apiAddressOf(status.GetLeader())
-	// Only members whose clocks are too far off to lead are listed, so the others report a skew of 0.
+	// SkewedClocks lists only the members that may not become leader because their clocks are wrong. All
+	// others get a skew of 0.
 	clockSkews := n.SkewedClocks()
 	for _, m := range n.Members() {
 		member := memberToWire(m)

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxUploadIdleTimeout is the longest time that an upload may go without a new part. It ensures that the
-	// parts from a dead edge are dropped within a minute, and must exceed the 45 s that a live edge gives a
-	// caller for each part.
+	// maxUploadIdleTimeout is the longest time that an upload may go without a new part. An edge (a proxy
+	// process) forwards a large file to the queue in chunks, called parts. The timeout drops the parts from a
+	// crashed edge within a minute. It must exceed 45 s, which is how long an edge waits for its HTTP client
+	// to send each part.
 	maxUploadIdleTimeout = 55 * time.Second
 	// readerGracePeriod is how long the parts of a file are kept for an edge that is about to start or resume
 	// reading.
@@ -33,9 +34,10 @@ func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdleTimeout).UnixMilli(),
 	}}}
 	s.viewState(func(state *datafsm.State) {
+		// The command carries the store's capacity, so that all nodes enforce the same limit.
 		c.MaxBytes = s.capacityBytes(state.UsedBytes())
 		if state.UsedBytes()+wire.PartSize > c.MaxBytes {
-			s.pacer.recordStoreFull(now) // the pacer sizes the batches in which expired items are removed
+			s.pacer.recordStoreFull(now) // makes the sweeper remove expired items in the largest batches
 		}
 	})
 	return toRaftCommand(c)
@@ -46,8 +48,8 @@ func DropUploadCommand(id []byte) (raftcmd.Command, error) {
 	return toRaftCommand(&wire.DataCommand{Command: &wire.DataCommand_DropUpload{DropUpload: id}})
 }
 
-// pinFile keeps the parts of a file from being freed until the edge that gets the response has had time to
-// read them.
+// pinFile keeps the parts of a file from being freed for readerGracePeriod. The response to a GET only
+// describes the file, and the edge needs that time to request the content with ReadFile.
 func (s *Service) pinFile(key datafsm.ItemKey, item *datafsm.Item) error {
 	// item.Seq is the sequence number under which the file's parts are stored.
 	s.readers.expectReader(item.Seq, time.Now())

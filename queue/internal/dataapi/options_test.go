@@ -86,6 +86,8 @@ func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	}
 }
 
+// FullStoreStatus returns a report only if the store is full or nearly full. Refusing means full: there is no
+// space for an empty item, or for the last refused write if that was within refusalReportPeriod.
 func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 	t.Parallel()
 	_, s := newWritableService(100_000)
@@ -122,6 +124,7 @@ func FuzzEncodingRoundTrip(f *testing.F) {
 		if _, got := splitEncoding(contentType + encoding); !isValidEncoding(got) {
 			t.Errorf("%q yields the encoding %q", contentType+encoding, got)
 		}
+		// "identity" is HTTP's name for no encoding.
 		if !isValidEncoding(encoding) || encoding == "" || strings.EqualFold(encoding, "identity") {
 			return
 		}

@@ -34,6 +34,7 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 	w = &wire.DataWrite{Table: r.GetTable(), Namespace: r.GetNamespace()}
 	// The operations incrby, decrby and incrbyfloat need the query parameter "by".
 	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
+		// The response is a 400 with this message as a JSON string.
 		return nil, jsonStringError(data.MissingBy)
 	}
 	// A POST without an ID gets a random one. The idempotency key is tied to the ID as it was sent, so that a
@@ -61,8 +62,8 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 		return nil, badRequestf(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
-		// Digest identifies the idempotency key, and Request detects its reuse for a different write.
-		// EndUnixMs is when the key expires.
+		// Digest is the hash under which the idempotency key is stored. Request is a hash of this write,
+		// which reveals when the key is reused for a different one. EndUnixMs is when the key expires.
 		w.Key = &wire.DataKey{
 			Digest: digestOf(r.GetTable(), r.GetNamespace(), requestedID, key),
 			Request: digestOf(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
@@ -99,6 +100,7 @@ func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 // for encodings, the encoding is dropped, as that node would do if it were the leader.
 func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 	encoding := string(r.GetContentEncoding())
+	// Only writes that store a file have a content type.
 	if w.GetContentType() == "" || encoding == "" || !r.service.allNodesSupport(datafsm.Version2) {
 		return nil
 	}

@@ -68,8 +68,10 @@ func TestSweepFreesFilesInBatchesWithoutDelayingExpiry(t *testing.T) {
 			t.Errorf("the expired value is still there after entry %d", logEntries)
 		}
 	}
-	// The time is the earliest at which files may be freed.
+	// sweep frees no files before the time that it is given, so pass one in the past.
 	s.sweep(t.Context(), oneMinuteAgo)
+	// ChargedBytes(1) is what a one-byte item counts against the quota. Only the latest version should
+	// remain.
 	if logEntries != replacedVersions/maxFilesFreedPerEntry || state.UsedBytes() > 2*datafsm.ChargedBytes(1) {
 		t.Errorf("after %d entries, %d bytes are used", logEntries, state.UsedBytes())
 	}

@@ -36,14 +36,17 @@ func TestDecideOutcome(t *testing.T) {
 		return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
 	}
 	for name, tc := range map[string]struct {
-		spec              *function.Specification
+		// spec is nil if the function is unknown.
+		spec *function.Specification
+		// attempts counts the attempts so far, including the one that produced result.
 		attempts          uint32
 		result            attemptResult
 		wantOutcome       raftcmd.Outcome
 		wantStatus        uint32
 		wantNextAttemptMs int64
 		wantError         string
-		maxAttempts       uint32
+		// maxAttempts is the limit that applies if spec is nil.
+		maxAttempts uint32
 	}{
 		"200": {
 			spec: twoRetries, attempts: 1, result: responded(200), wantOutcome: raftcmd.OutcomeSucceeded, wantStatus: 200,
@@ -220,6 +223,7 @@ func TestCallWhoseRetryWouldStartAfterExpiryBecomesDeadLetter(t *testing.T) {
 	}
 }
 
+// A response is final unless it leads to another attempt: here, 500 is retried and 429 postpones the call.
 func TestResponseIsRetainedOnlyIfFinalAndCallerAskedForIt(t *testing.T) {
 	t.Parallel()
 	for status, isFinal := range map[uint32]bool{200: true, 202: true, 404: true, 500: false, 429: false} {

@@ -8,14 +8,15 @@ func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 	return a.forEachDeadLetter(cmd.DeadLetterSelector, func(c *call) {
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
+		// Delete the last attempt's response, if it was retained for the caller.
 		a.dropResponse(c)
 		c.attemptCount, c.maxAttempts, c.startedAtMs, c.finishedAtMs, c.finishOrder = 0, 0, 0, 0, 0
 		// extras holds the fields that most calls do not need.
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
-		// The backlog holds only calls that have not changed since they were accepted. All others, including
-		// dead letters, are "outside the backlog".
+		// The backlog is the compact list of queued calls that have not changed since they were accepted.
+		// This call has changed, so it joins the list of all other unfinished calls.
 		a.unfinishedOutsideBacklog.pushBack(c)
 		c.function.counters.Redriven++
 		a.setCallState(c, Queued)

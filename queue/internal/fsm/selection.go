@@ -24,7 +24,8 @@ func (s Selection) matches(seq uint64, state State) bool {
 func (m *Machine) LastSeq() uint64 { return m.lastSeq }
 
 // Select returns the first limit calls that match s, in order of acceptance. It is meant for operator
-// queries: it scans every unfinished call, which takes about 100 ms with a million delayed calls.
+// queries: it scans every unfinished call, which takes about 100 ms when a million calls are scheduled for
+// later.
 func (m *Machine) Select(s Selection, limit int) []Call {
 	var fn *function
 	if s.Function != "" {

@@ -50,6 +50,8 @@ func runAdd(ctx context.Context, inv *invocation) error {
 	return inv.addMembers(ctx, client, newMembers, inv.allowEvenVoters || inv.addAsNonVoter)
 }
 
+// parseMembers parses arguments of the form NAME=HOST[:RAFT:API:ROUTES]. The three ports are for Raft, the
+// RPC API, and the connections between the nodes' NATS servers.
 func (inv *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
 	if len(arguments) == 0 {
 		return nil, usagef("expected NAME=HOST[:RAFT:API:ROUTES]")
@@ -200,8 +202,8 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 				_, err = leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: successor}))
 				return false, err
 			}
-			// Force (--force) removes the member even if the remaining voters do not respond.
 			removalRequested = true
+			// Force (--force) removes the member even if the remaining voters do not respond.
 			_, err := leader.RemoveMember(ctx, newRequest(client, &wire.RemoveMemberRequest{
 				Name: name, ConfigurationVersion: leaderInfo.GetConfigurationVersion(), Force: inv.force,
 			}))

@@ -43,7 +43,7 @@ type memberStatus struct {
 	// RoutesAddress is where the node's NATS server accepts connections from other nodes.
 	RoutesAddress        string `json:"Routes"`
 	AppliedIndex         uint64 `json:"Applied"`
-	LagEntries           int64  `json:"Lag"`       // log entries behind the cluster's commit index
+	LagEntries           int64  `json:"Lag"`       // CommitIndex of the cluster minus that of this node
 	SinceLeaderContactMs int64  `json:"ContactMs"` // negative if there was no contact yet
 	// UnfinishedCalls and DeadLetters (calls that failed permanently) are counted in this node's copy of the
 	// state.
@@ -130,8 +130,9 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 	return summary, reference.response, errors.Join(problems...)
 }
 
-// clockSkewMs returns how far member's clock is off, as recorded in member. Leaders of older releases record
-// no skew, so if it is 0, the first nonzero skew that any node reports for that member is returned.
+// clockSkewMs returns how far member's clock is ahead. member comes from the leader's response, if there is a
+// leader. Leaders of older releases always report 0, so for 0 it falls back to the first nonzero skew that
+// any node reports for that member.
 func clockSkewMs(member *wire.Member, statuses []nodeStatus) (ms int64) {
 	ms = member.GetClockSkewMs()
 	for _, status := range statuses {

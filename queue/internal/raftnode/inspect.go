@@ -21,8 +21,8 @@ import (
 
 // Report describes the data directory of a stopped node.
 type Report struct {
-	// Name is the name of the node that owns the directory. It is empty if the directory has no identity
-	// file.
+	// Name is the name of the node that owns the directory. It is empty if the identity file, which records
+	// the owner, is missing.
 	Name string
 	// Term is the latest Raft term that the node has seen.
 	Term uint64
@@ -33,7 +33,8 @@ type Report struct {
 	FirstLogIndex, LastLogIndex, LastLogTerm uint64 // 0 if the log is empty
 	// LogFileBytes is the total size of the log's files.
 	LogFileBytes int64
-	// LogPayloadBytes is the total size of the call payloads that are stored only in the log.
+	// LogPayloadBytes is the total size of the call payloads for which the state store holds only a reference
+	// into the log, and no copy.
 	LogPayloadBytes int64
 	// Snapshots holds the latest snapshot, if there is one.
 	Snapshots []SnapshotInfo
@@ -45,8 +46,9 @@ type Report struct {
 	State *fsm.Machine
 	// StateIndex is the last entry in State.
 	StateIndex uint64
-	// Problems lists the reasons why a node would reject the directory, and notes if the leader had not
-	// finished copying the cluster's data into it. If an entry is corrupt, State ends before that entry.
+	// Problems lists the reasons why a node would refuse to start on the directory. It also has an error if
+	// the leader had not finished copying the cluster's data into it. If a log entry is corrupt, State ends
+	// before that entry.
 	Problems []error
 }
 
@@ -118,7 +120,8 @@ func (d *offlineDir) findProblems() (problems []error) {
 	return problems
 }
 
-// replayLog applies the entries that the stored state lacks, and puts the resulting state into the report.
+// replayLog applies the log entries that are newer than the state on disk, and puts the resulting state into
+// the report.
 func (d *offlineDir) replayLog(r *Report) error {
 	var applyErr error
 	a, err := newApplier(d.store, d.log, func(err error) { applyErr = err })

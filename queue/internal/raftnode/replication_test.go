@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 )
 
-// A heartbeat that would depose a leader or change a follower's term must go through Raft's main loop. All
-// other heartbeats are called routine.
+// A heartbeat that would depose a leader or change a follower's term must go through the Raft library's main
+// loop. All other heartbeats are called routine, and are handled without waiting for that loop.
 func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -42,9 +42,9 @@ func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 	}
 }
 
-// An idle leader delays heartbeats, and repeats of its commit index, until the next tick of its Pacer. Reads
-// and writes must not wait for that tick. Ticks are 7.5 s apart here, so such a wait is noticeable even on a
-// busy machine.
+// An idle leader sends two kinds of messages: heartbeats, and "repeats", which restate its commit index. Its
+// Pacer delays both until the next tick, to save CPU wake-ups. Reads and writes must not wait for that tick.
+// Ticks are 7.5 s apart here, so such a wait is noticeable even on a busy machine.
 func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
@@ -107,6 +107,7 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 	t.Parallel()
 	log := &logBuffer{}
 	c := newCluster(t, 3, func(config *Config) { config.Log = slog.New(slog.NewTextHandler(log, nil)) })
+	// A node is admitted once its data directory is verified and it may vote.
 	c.waitForAdmission()
 	lagging := (c.waitForLeader() + 1) % 3
 	c.kill(lagging)

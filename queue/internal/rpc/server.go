@@ -36,8 +36,9 @@ const (
 	maxLongPollDuration = 60 * time.Second
 	// maxLongPolls limits the number of concurrent long polls.
 	maxLongPolls = 10_000
-	// maxOpsPerSubmit limits the operations of one Submit request: a full batch, plus the frames of one large
-	// call. Frames are the pieces, all sent in the same Submit, into which a payload over 256 KiB is split.
+	// maxOpsPerSubmit limits the operations of one Submit request. It allows for the largest batch that an
+	// edge collects (wire.MaxBatchOps), plus the frames of one large call. Frames are the pieces, all sent in
+	// the same Submit, into which a payload over 256 KiB is split.
 	maxOpsPerSubmit = 2 * wire.MaxBatchOps
 	// maxRequestBytes limits the size of a request. It fits a full batch or one call with the largest
 	// payload.
@@ -68,8 +69,8 @@ type Node interface {
 	ReadBarrier(ctx context.Context) error
 	// View calls read with this node's state machine, which read must not modify or retain.
 	View(read func(*fsm.Machine))
-	// Payload reads the payload stored under a sequence number, such as a call's request or its kept
-	// response.
+	// Payload reads the payload stored under a sequence number, such as a call's request, or a response that
+	// was retained for the caller.
 	Payload(seq uint64) ([]byte, error)
 	// CallRejectionReason returns a message that explains why no calls are accepted (the disk is nearly
 	// full), or "" if they are.
@@ -135,9 +136,9 @@ type Config struct {
 	TokensByRole map[string]string
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
 	WorkerFunctionRetention time.Duration
-	// MaxUnusedWorkerNames limits the function names that are retained after their last worker has left. It
-	// applies to each party that registers workers, such as the holder of an API key or a namespace. Beyond
-	// it, the oldest names without stored calls are deleted. 0 means no limit.
+	// MaxUnusedWorkerNames limits the function names that are retained after their last worker has left.
+	// Names are counted separately for each owner of workers, such as an API key or a namespace. Beyond the
+	// limit, the oldest names without stored calls are deleted. 0 means no limit.
 	MaxUnusedWorkerNames int
 	// MaxUnfinishedCalls limits the unfinished calls of all functions together. 0 means no limit.
 	MaxUnfinishedCalls uint64
@@ -204,6 +205,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
+	// withAbortFunc provides the abort function that is passed to Dispatcher.Deliver.
 	return serve.RequireToken(s.config.TokensByRole, withAbortFunc(mux))
 }
 

@@ -13,9 +13,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Record tables, in the order in which Load receives them. A function's history is kept for each Range (the
-// last hour and the last week) as steps, each of which holds the totals of one time interval. A page is a
-// fixed number of consecutive steps.
+// The first byte of a record's key names its table, and Load receives the tables in this order. tableMeta has
+// one record, for the data that belongs to no function.
+//
+// A function's history is kept for each Range (the last hour and the last week) as steps, each of which holds
+// the totals of one time interval. A page is a record with a fixed number of consecutive steps.
 const (
 	tableMeta byte = iota
 	tableFunctions

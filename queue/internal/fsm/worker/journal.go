@@ -10,10 +10,12 @@ import (
 // maxJournalEntries is the number of changes after which the older half of the journal is dropped.
 const maxJournalEntries = 8192
 
-// journal lists the functions that recent commands changed, so that scalers, which poll Changes to build the
-// function table, need not read all functions each time a worker registers. A worker is a replica that
-// connects to a proxy node and registers under a function name. The journal is a cache in memory: no command
-// reads it, and it may differ from node to node.
+// journal lists the functions that recent commands changed. Scalers poll Changes to build the function table,
+// and the journal saves them from reading all functions each time a worker registers. A worker is a replica
+// that connects to an edge and registers under a function name.
+//
+// The journal is kept only in memory. It may differ from node to node, which is safe because it never affects
+// the result of a Raft command.
 type journal struct {
 	revisionBeforeCommand uint64 // the state's revision when the current command began
 	entries               []journalEntry

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AppendEntriesPipeline implements raft.Transport. It fails if the gate forbids sending to that node, for
-// example because it belongs to another cluster.
+// AppendEntriesPipeline implements raft.Transport. It fails if g.gate, which decides with whom this node may
+// exchange Raft messages, forbids sending to id, for example because that node belongs to another cluster.
 func (g *GuardedTransport) AppendEntriesPipeline(
 	id raft.ServerID, address raft.ServerAddress,
 ) (raft.AppendPipeline, error) {
@@ -22,12 +22,9 @@ func (g *GuardedTransport) AppendEntriesPipeline(
 	return newGuardedPipeline(g, id, p), nil
 }
 
-// guardedPipeline is an AppendEntries pipeline to one follower that closes itself at the first rejected
-// request.
-//
-// The library's pipeline stays open in that case (hashicorp/raft #612). Its reader exits, and a later request
-// blocks forever waiting for that reader. Heartbeats continue, so the follower starts no election, but it
-// never receives another entry.
+// The Raft library's own pipeline stays open after a rejection (hashicorp/raft #612). The goroutine that
+// reads the responses exits, and a later request blocks forever waiting for it. Heartbeats continue, so the
+// follower starts no election, but it never receives another entry.
 type guardedPipeline struct {
 	raft.AppendPipeline
 	transport *GuardedTransport
@@ -46,12 +43,14 @@ func newGuardedPipeline(g *GuardedTransport, to raft.ServerID, p raft.AppendPipe
 	return pipeline
 }
 
-// AppendEntries implements raft.AppendPipeline. A redundant repeat, which is a request without entries that
-// equals the previous one, is not sent. It returns a nil future, which is safe because Raft only takes
+// AppendEntries implements raft.AppendPipeline. It may skip a repeat, which is a request without entries that
+// equals the previous one. In that case it returns a nil future, which is safe because Raft only takes
 // futures from Consumer.
 func (p *guardedPipeline) AppendEntries(
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
+	// If the request is full by the library's limit, add more entries so that a lagging follower catches up
+	// faster.
 	p.transport.extendBatch(req)
 	for {
 		if err := p.transport.gate.CheckOutgoing(p.follower); err != nil {

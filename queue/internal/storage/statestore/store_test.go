@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// openTestStore opens an empty store that has no minimum log index and no Raft log.
+// openTestStore opens an empty store. The 0 accepts a state at any log index, and the nil Raft log makes the
+// store hold payloads itself instead of references into the log.
 func openTestStore(t *testing.T) *Store {
 	t.Helper()
 	s, err := Open(t.TempDir(), 0, nil)
@@ -60,13 +61,14 @@ func encodeSnapshot(t *testing.T, s *Store) []byte {
 	return b.Bytes()
 }
 
-// receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at the given log index. With
-// an index of 0, a snapshot made for a follower keeps its own.
+// receiveSnapshot feeds a snapshot to the store in small chunks, and labels it with the given log index. If
+// index is 0, a snapshot made with ForFollower keeps the index at which it was taken.
 func receiveSnapshot(s *Store, r io.Reader, index uint64) error {
 	incoming, err := s.ReceiveSnapshot()
 	if err != nil {
 		return err
 	}
+	// The wrapper hides r's WriteTo method, which would bypass the small buffer.
 	if _, err := io.CopyBuffer(incoming, struct{ io.Reader }{r}, make([]byte, 1000)); err != nil {
 		return errors.Join(err, incoming.Cancel())
 	}

@@ -91,8 +91,8 @@ type segment struct {
 	readMu sync.RWMutex
 }
 
-// awaitReaders waits for reads in progress. The caller must already have made the records unreachable for new
-// ones.
+// awaitReaders waits for reads in progress. The caller must already have ensured that no new read of the
+// records can start.
 func (s *segment) awaitReaders() {
 	s.readMu.Lock()
 	defer s.readMu.Unlock()
@@ -330,9 +330,10 @@ func (l *Log) writeAndSync(s *segment, isNewSegment bool) error {
 	return nil
 }
 
-// undoAppend cleans up after an append that failed on a full disk, so that Open does not mistake the partial
-// data for records. It deletes a segment created for the append, because the next records may fit into the
-// previous one. Any other error marks the log as failed.
+// undoAppend handles an append that failed with err. If the disk is full, it erases the partial data, so that
+// Open does not mistake it for records. A segment created for the append is deleted, because the next records
+// may fit into the previous one. If err has any other cause, or the cleanup fails, it marks the log as
+// failed.
 func (l *Log) undoAppend(s *segment, isNewSegment bool, err error) error {
 	var undoErr error
 	switch {
@@ -436,7 +437,8 @@ func appendRecord(b []byte, index uint64, appendOffset uint32, salt [8]byte, par
 // record is a parsed record.
 type record struct {
 	index uint64
-	// appendOffset is the file offset at which the Append call that wrote this record began.
+	// appendOffset is the file offset at which the Append call that wrote this record began. It lets Open
+	// tell whether a valid record after a damaged one belongs to the same torn write or to a later append.
 	appendOffset uint32
 	size         int64 // with header and padding
 	data         []byte
