@@ -31,8 +31,8 @@ type operatorConfig struct {
 // runOperatorCommand runs the cluster administration subcommand named by args[0].
 func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) error {
 	var c operatorConfig
+	// Load's first result holds warnings. They are ignored here, because the node logs them when it starts.
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
-		// the discarded result holds warnings, which the node itself reports
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
 	if c.Name == "" {
@@ -40,6 +40,8 @@ func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) 
 	}
 	operateSettings := operate.Settings{
 		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, APIListenAddress: c.APIAddress, Version: obs.Version,
+		// These two convert between the text form in QUEUE_MEMBERS, which package app defines, and
+		// raftnode.Member.
 		ParseMember: func(text string) (raftnode.Member, error) {
 			m, err := app.ParseMember(text)
 			return raftnode.Member{

@@ -15,7 +15,8 @@ import (
 
 // These tests follow an async call from its submission (the Accept operation) to its final state. An edge is
 // the proxy process that delivers calls to a function's replicas, and a grant is the queue's instruction to
-// an edge to make one delivery attempt.
+// an edge to make one delivery attempt. clientAs("edge", node) returns a client that authenticates as an
+// edge.
 
 const (
 	stateWaiting   = wire.CallState_CALL_STATE_WAITING
@@ -37,7 +38,8 @@ func (c *cluster) submitCallWith(
 	return id
 }
 
-// withIdempotencyKey sets a call's idempotency key. Calls with the same hash count as the same request.
+// withIdempotencyKey sets a call's idempotency key, and fills its request hash with the byte hash. A call
+// that reuses a key is a duplicate if the hashes are equal, and a conflict otherwise.
 func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 	return func(a *wire.Accept) {
 		a.IdempotencyKey, a.RequestHash = key, bytes.Repeat([]byte{hash}, wire.RequestHashSize)
@@ -132,6 +134,7 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	if len(newest.GetCalls()) != 1 || !strings.Contains(newest.GetCalls()[0].GetLastError(), "expired") {
 		t.Fatalf("first page %v", newest)
 	}
+	// A limit of 0 selects the default page size.
 	oldest := listDeadLetters(newest.GetCalls()[0].GetId(), 0)
 	if len(oldest.GetCalls()) != 1 || bytes.Equal(oldest.GetCalls()[0].GetId(), newest.GetCalls()[0].GetId()) {
 		t.Fatalf("second page %v", oldest)
@@ -152,6 +155,8 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		return err == nil && byFunction["f"].GetDead() == 2 && byFunction["f"].GetOldestMs() == 0 &&
 			byFunction["g"].GetDead() == 0 && byFunction["g"].GetOldestMs() > 0
 	})
+	// Scalers, which set replica counts from the demand, ask without WithTrouble. They must be told only
+	// about g.
 	if report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{})); err != nil ||
 		len(report.Msg.GetFunctions()) != 1 {
 		t.Errorf("scalers are told of functions that only have dead calls: %v, %v", report, err)
@@ -245,18 +250,19 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 		t.Errorf("unknown: %v", r)
 	}
 
-	checkResultBytes := func(stage string, r *testNode) {
+	checkResponseBytes := func(stage string, r *testNode) {
 		var usage fsm.Usage
 		r.node.View(func(m *fsm.Machine) { usage = m.TotalUsage() })
 		if extraBytes := usage.ResponseBytes - uint64(len(response)); extraBytes > 1 || usage.Bytes != usage.ResponseBytes {
-			// the 1-byte response may still be counted
+			// The expired 1-byte response may not have been garbage-collected yet. All calls have succeeded,
+			// so Bytes, the total, must consist of stored responses alone.
 			t.Errorf("%s kept results are not counted: %+v", stage, usage)
 		}
 	}
-	checkResultBytes("at first", leader)
+	checkResponseBytes("at first", leader)
 	leader.shutdown(t)
 	c.nodes[0] = c.startNode(leader.config)
-	checkResultBytes("after a restart", c.waitForLeader())
+	checkResponseBytes("after a restart", c.waitForLeader())
 }
 
 func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {

@@ -6,13 +6,14 @@ import (
 	"testing"
 )
 
-// Prometheus detects an increase only in a counter that it has scraped before. Every node therefore exports
-// the counters of a function as soon as it knows the function, and the gauges from the first call on.
+// Prometheus detects an increase only in a counter that it has scraped before. Every node therefore exports a
+// function's counters, as zeros, as soon as it knows the function. The function's gauges appear only once it
+// has had a call.
 func TestFunctionCountersStartAtZero(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
-	// Without arguments, withRetryDelays turns retries off.
+	// Deploy a function without retries (withRetryDelays lists no delays) and without replicas.
 	c.putFunction("fresh", withRetryDelays())
 	scrapeSeries := func() []string {
 		var lines []string
@@ -32,6 +33,7 @@ func TestFunctionCountersStartAtZero(t *testing.T) {
 		t.Errorf("before the first call:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 
+	// Submit an async call, authenticated as an edge (the proxy process).
 	c.submitCall(c.clientAs("edge", leader), "fresh")
 	got := scrapeSeries()
 	for _, line := range []string{

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// nearlyFullPercent is the usage from which the store (the values and files of the /data API) is reported
-	// as nearly full, before any write is refused.
+	// nearlyFullPercent is the percentage of its capacity at or above which the store (the values and files
+	// of the /data API) is reported as nearly full, even if no write has been refused.
 	nearlyFullPercent = 95
-	// refusalReportPeriod is how long the store is reported as full after a refused write, unless that write
-	// would fit by then.
+	// refusalReportPeriod is how long a refused write affects FullStoreStatus. During this period, the store
+	// is reported as full whenever that write still would not fit.
 	refusalReportPeriod = time.Minute
 )
 

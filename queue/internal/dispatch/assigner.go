@@ -16,13 +16,15 @@ import (
 // has released a call meant for it, that is, given the call back unsent.
 const replicaSkipDuration = 200 * time.Millisecond
 
-// assigner makes the leader's scheduling decisions. Chiefly it issues grants, each of which permits one edge
-// to make one attempt to deliver a call. It holds the state that is not replicated: per-function queues,
-// concurrency slots, session timers, and the commands to propose next. It is built from the state machine
-// when the node becomes leader, and then follows every change.
+// assigner makes the Raft leader's scheduling decisions. Chiefly it issues grants, each of which permits one
+// edge to make one attempt to deliver a call. It holds the state that is not replicated: per-function queues,
+// concurrency slots (an attempt holds one, which counts against its function's concurrency limits), session
+// timers, and the commands to propose next. It is built from the state machine when the node becomes leader,
+// and then follows every change.
 //
-// A session is the registration of an edge or a scaler with the queue, and expires without heartbeats. The
-// function table lists the deployed functions with their settings and replicas.
+// A session is the registration of an edge or a scaler (the process that sets replica counts) with the queue,
+// and expires without heartbeats. The function table lists the deployed functions with their replicas and
+// their settings, which the code calls the spec.
 //
 // Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
 // nothing blocks, and its owner does the locking.
@@ -38,7 +40,7 @@ type assigner struct {
 	connectedEdges []*session
 	edgeCursor     int // rotates the starting point of pickEdge
 
-	attemptsToFinish []*attempt // attempts whose Finish command has yet to be proposed
+	attemptsToFinish []*attempt // ended attempts whose outcome (a raftcmd.Finish) has yet to be proposed
 	sessionsToExpire []*session
 	// An orphan is a call whose function was deleted long ago. Its grant is never sent to an edge: the
 	// attempt is finished as soon as it starts, which makes the call a dead letter.
@@ -52,7 +54,8 @@ type assigner struct {
 	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
 	// pauses tracks when operators have paused functions, because that time does not count toward a call's
 	// age.
-	pauses  pauseTracker
+	pauses pauseTracker
+	// uploads times out large request bodies that an edge has stopped sending in parts.
 	uploads uploadTracker
 	// syncSlots divides the concurrency limits for synchronous calls, which bypass the queue, among the
 	// edges. These slots are separate from those that attempts hold.
@@ -61,7 +64,8 @@ type assigner struct {
 
 	demandReportUrgent bool // a call count reached or left zero since the scalers were last told the counts
 	// The next two fields hold changes of which the scalers have not been notified yet. An override is a
-	// replica count that an operator has set.
+	// replica count that an operator has set. A lock is held by a session, and other scalers may be waiting
+	// for it.
 	overrideOrLockChangedIndex uint64 // log index of the last override change or lock release, or 0
 	jobsChangedIndex           uint64 // log index of the last job change, or 0
 	attemptsWithoutSpec        int    // number of attempts whose function settings are not known yet
@@ -142,7 +146,8 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 			a.onOverrideChanged(*c.Override, now)
 			a.overrideOrLockChangedIndex = index
 		case fsm.TopicLock:
-			// Scalers that wait for a lock need to know only when it is released.
+			// Scalers that wait for a lock need to know only when it is released, which sets its Session to
+			// 0.
 			if c.Lock.Session == 0 {
 				a.overrideOrLockChangedIndex = index
 			}
@@ -177,8 +182,9 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		// cancelledSeqs marks, by sequence number, the stale heap entries of calls that finished in any way
-		// while they waited. A requeued dead letter reuses its number, so a leftover mark would hide it.
+		// The call is a requeued dead letter (a call that had failed permanently), and keeps its sequence
+		// number. If it became one while waiting, q may still have its old heap entry, with the number marked
+		// in cancelledSeqs so that the entry is skipped. Purge both, or the mark could hide the new entry.
 		if c.PreviousState == fsm.Dead {
 			q.purgeCancelled()
 			q.deadLettersRequeuedAt = now
@@ -186,7 +192,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 		// A direct grant is proposed together with the Accept command that enqueues the call. The edge gets
 		// it in the response to its submission instead of on its stream.
 		if pending := a.pendingGrants[c.Call.ID]; pending != nil && pending.isDirectGrant && currentAttempt == nil {
-			pending.seq = c.Call.Seq // the Grant command follows this Accept in the same entry, or is rolled back
+			pending.seq = c.Call.Seq // not queued: the Grant follows in the same log entry, unless it is rolled back
 			return
 		}
 		q.dueCalls.Push(queuedCall{c.Call.Seq, c.Call.ID})

@@ -55,7 +55,8 @@ func (a *assigner) compactExpiries() {
 	}
 }
 
-// expireCalls schedules the calls that have exceeded their maximum age for the next proposal.
+// expireCalls adds the calls that have exceeded their maximum age to callsToExpire. They expire once the
+// leader has proposed that list to Raft.
 func (a *assigner) expireCalls(now time.Time) {
 	nowMs := now.UnixMilli()
 	for a.callExpiries.Len() > 0 && a.callExpiries.Top().atMs < nowMs {
@@ -81,7 +82,8 @@ func (a *assigner) isExpiryTracked(id raftcmd.ID) bool {
 	return ok
 }
 
-// updateNextCallExpiry converts the earliest expiry to a time on the monotonic clock.
+// updateNextCallExpiry sets nextCallExpiryAt from the earliest expiry, converting wall-clock milliseconds to
+// the monotonic clock that timers use. It adds 1 ms because a call expires only after atMs, not at it.
 func (a *assigner) updateNextCallExpiry(now time.Time) {
 	if a.callExpiries.Len() > 0 {
 		a.nextCallExpiryAt = now.Add(time.Duration(a.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)

@@ -7,19 +7,24 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Machine is the replicated state: async calls (without their payloads), the sessions of edges and scalers,
-// locks, overrides (replica counts set by an operator) and the state of the registered kinds (pluggable state
-// machines, see Kind). Two machines that have applied the same entries are equal and have produced the same
-// operations on the store, which holds the state on disk.
+// Machine is the replicated state: async calls (without their payloads), the sessions of edges (proxy
+// processes) and scalers, locks, overrides (replica counts set by an operator) and the state of the
+// registered kinds (pluggable state machines, see Kind). The store holds this state on disk as key-value
+// pairs, called records. Two machines that have applied the same entries are equal and have produced the same
+// operations on the store.
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {
 	// appliedIndex is the Raft log index of the last applied entry.
 	appliedIndex uint64
-	nowMs        int64  // the machine's clock: the highest batch timestamp since the clock was last set back
-	lastSeq      uint64 // last sequence number given to a call, a retained response or an upload
-	lastToken    uint64 // last session ID or lock token issued
+	// nowMs is the machine's clock, in Unix milliseconds. It advances to the timestamp of each applied entry,
+	// and goes back only through an explicit command that corrects it.
+	nowMs     int64
+	lastSeq   uint64 // last sequence number given to a call, a retained response or an upload
+	lastToken uint64 // last session ID or lock token issued
 
+	// The hashes let nodes check that their states are equal. Deleting a payload does not change
+	// payloadHashSum.
 	recordHashSum  uint64 // sum of the hashes of all records except payloads and the metadata record
 	payloadHashSum uint64 // sum of the hashes of all payloads ever stored
 	recordHashes   recordHashMap

@@ -11,10 +11,12 @@ import (
 // AppliedIndex returns the index of the last applied entry.
 func (m *Machine) AppliedIndex() uint64 { return m.appliedIndex }
 
-// NowUnixMs returns the machine's clock in Unix milliseconds, which is the latest timestamp of an applied batch.
+// NowUnixMs returns the machine's clock in Unix milliseconds. The clock advances to the timestamps of applied
+// log entries, so it is the same on every node.
 func (m *Machine) NowUnixMs() int64 { return m.nowMs }
 
-// InstallationID returns the ID of this installation. It is empty until the first leader sets it.
+// InstallationID returns the ID that all nodes of this cluster share, and that distinguishes it from other
+// clusters. It is empty until the first leader sets it.
 func (m *Machine) InstallationID() string { return m.installationID }
 
 // Call returns the call with the given ID, if it is unfinished, or has finished and is still retained.
@@ -61,11 +63,11 @@ func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
 	}
 }
 
-// ExcessDeadLetters returns the function that has the most dead letters, and how many of them to delete next.
-// If that function exceeds maxPerFunction, excess is the amount over that limit. Otherwise it is the amount
-// by which all functions together exceed maxTotal, capped so that the function is trimmed only down to the
-// next largest one (but by at least 1). A limit of 0 means no limit. The name is empty if neither limit is
-// exceeded.
+// ExcessDeadLetters returns the function that has the most dead letters (permanently failed calls), and how
+// many of them to delete next. If that function exceeds maxPerFunction, excess is the amount over that limit.
+// Otherwise it is the amount by which all functions together exceed maxTotal, capped so that the function is
+// trimmed only down to the next largest one (but by at least 1). A limit of 0 means no limit. The name is
+// empty if neither limit is exceeded.
 func (m *Machine) ExcessDeadLetters(maxPerFunction, maxTotal uint64) (function string, excess uint64) {
 	var highestCount, secondHighestCount uint64
 	for name, f := range m.functions {
@@ -152,7 +154,8 @@ func (m *Machine) HasGarbage(cmd raftcmd.CollectGarbage) bool {
 	return false
 }
 
-// Sessions returns the live and expired sessions of edges and scalers, sorted by ID.
+// Sessions returns the live and expired sessions, sorted by ID. A session is the registration of an edge (a
+// proxy process) or a scaler with the queue, and expires without heartbeats.
 func (m *Machine) Sessions() []Session {
 	all := make([]Session, 0, len(m.sessions))
 	for _, id := range sortedKeys(m.sessions) {

@@ -32,6 +32,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 		})
 		n.peers.setMembers(others)
 	}
+	// oldestEncoding is assumed as long as any member's version is unknown.
 	wantEncoding("before the membership is known", oldestEncoding)
 	n.peers.setMembers(nil)
 	wantEncoding("no other members", raftcmd.Version)
@@ -41,6 +42,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	wantEncoding("one peer has reported", oldestEncoding)
 	reportEncoding("b", raftcmd.Version)
 	wantEncoding("all peers have reported", raftcmd.Version)
+	// Version 0 stands for a release that is too old to report its encoding.
 	reportEncoding("a", 0)
 	wantEncoding("one peer was downgraded", oldestEncoding)
 	reportEncoding("a", raftcmd.Version)

@@ -18,15 +18,16 @@ import (
 var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
 // Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. RoutesAddress is
-// where the member's embedded message bus accepts connections from those of other members. It and APIAddress
-// are empty if an older release wrote the member into the log, and this node's configuration does not list
-// it.
+// where the member's embedded message bus accepts connections from those of other members.
+//
+// Older releases recorded only RaftAddress in the log. For a member that such a release added, APIAddress and
+// RoutesAddress are empty unless this node's Config lists the member.
 type Member struct {
 	Name          string `json:"Name"`
 	RaftAddress   string `json:"RaftAddress"`
 	APIAddress    string `json:"APIAddress"`
 	RoutesAddress string `json:"RoutesAddress"`
-	Voter         bool   `json:"Voter"` // ignored in a Config: at a first start all members vote
+	Voter         bool   `json:"Voter"` // ignored in Config.Members: all founding members vote
 }
 
 // Membership is the cluster membership recorded in the log.
@@ -209,7 +210,7 @@ func (n *Node) Membership() Membership {
 	return m
 }
 
-// Members returns the members of Membership.
+// Members is shorthand for n.Membership().Members.
 func (n *Node) Members() []Member { return n.Membership().Members }
 
 // OwnMembership reports whether this node is in the latest membership it knows, and whether it is a voter.

@@ -23,6 +23,7 @@ func (n *Node) TransferTo(ctx context.Context, target string) error {
 	if n.raft.State() != raft.Leader {
 		return n.notLeaderError()
 	}
+	// SkewedClocks lists only the members whose clock is too far off for them to lead.
 	if skew := n.SkewedClocks()[target]; skew != 0 {
 		return fmt.Errorf("%s cannot lead: its clock is off by %s. Synchronize the clocks first",
 			target, skew.Round(time.Second))
@@ -39,7 +40,9 @@ func (n *Node) TransferTo(ctx context.Context, target string) error {
 // meanwhile.
 func (n *Node) transferLeadership(ctx context.Context, target string) error {
 	startTransfer := n.raft.LeadershipTransfer
-	if target == "" { // Raft might choose a node with a wrong clock, which would transfer the leadership back
+	// A leader whose clock is wrong gives up the leadership. Raft does not know about clocks and might pick
+	// such a node, so if there is one, name a successor whose clock is right.
+	if target == "" {
 		if clocks := n.compareClocks(); len(clocks.skewed) > 0 && len(clocks.eligibleSuccessors) > 0 {
 			target = clocks.eligibleSuccessors[0]
 		}
@@ -52,7 +55,8 @@ func (n *Node) transferLeadership(ctx context.Context, target string) error {
 		startTransfer = func() raft.Future { return n.raft.LeadershipTransferToServer(raft.ServerID(target), address) }
 	}
 	err := n.awaitFuture(ctx, func() error {
-		// BeginTransfer suspends the Pacer now, and the deferred function that it returns resumes it.
+		// BeginTransfer suspends the Pacer at once. It returns the function that resumes the Pacer, and only
+		// that function is deferred.
 		defer n.transport.Pacer.BeginTransfer()()
 		return startTransfer().Error()
 	})

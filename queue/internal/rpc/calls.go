@@ -53,8 +53,8 @@ func (l leaderAPI) listPage(
 }
 
 // CancelWaiting cancels the selected calls of one function that wait for their first attempt or for a retry,
-// and returns their number. It starts after the call bounds.After, and cancels at most bounds.Limit calls
-// unless that is 0. A call whose attempt starts in the meantime is not canceled.
+// and returns their number. It starts after the call with the ID bounds.After, and cancels at most
+// bounds.Limit calls; a Limit of 0 means all. A call whose attempt starts in the meantime is not canceled.
 func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, bounds httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
@@ -113,8 +113,9 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 	return count, cmp.Or(err, cursorErr)
 }
 
-// runInBatches calls runBatch until it reports no more work, and returns the sum of its counts. The error
-// redirects to the leader only if nothing has been proposed yet, so that a client never repeats partial work
+// runInBatches calls runBatch until it reports no more work, and returns the sum of its counts. If a batch
+// fails and certainly nothing has been changed, the error is converted as usual, which may tell the client to
+// retry at the leader. Otherwise the error has CodeAborted, so that a client never repeats partial work
 // unknowingly.
 func (s *Server) runInBatches(
 	ctx context.Context, runBatch func(context.Context) (processed uint64, hasMore bool, err error),

@@ -15,9 +15,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Work is a read-only query from the leading scaler, the component that starts jobs. It returns the schedules
-// and the runs (executions of jobs) that the scaler must act on: the runs that it requests by ID, active runs
-// that it does not know, and the next queued runs.
+// Work is a read-only query from the scaler, the component that starts jobs (of several scalers, only the
+// elected one does). It returns the schedules and the runs (executions of jobs) that the scaler must act on:
+// the runs that it requests by ID, active runs that it does not know, and the next queued runs of each job,
+// up to the number in the request's Queued field.
 func (s *Server) Work(
 	ctx context.Context, r *connect.Request[wire.JobWorkRequest],
 ) (*connect.Response[wire.JobWorkResponse], error) {
@@ -26,7 +27,7 @@ func (s *Server) Work(
 	var unknownActive, queued, requested []*wire.JobRun
 	positions := map[*wire.JobRun]int{} // position of each queued run within its job
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		requestedIDs := r.Msg.GetAlso() // Also lists the runs that the scaler knows
+		requestedIDs := r.Msg.GetAlso() // the field Also lists the runs that the scaler knows
 		isKnownToScaler := make(map[raftcmd.ID]bool, len(requestedIDs))
 		for _, id := range requestedIDs {
 			if len(id) != len(raftcmd.ID{}) || isKnownToScaler[raftcmd.ID(id)] {
@@ -62,7 +63,7 @@ func (s *Server) Work(
 	slices.SortFunc(queued, func(a, b *wire.JobRun) int {
 		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
 	})
-	cachedIDs := r.Msg.GetRead() // Read lists the runs whose payload the scaler already has
+	cachedIDs := r.Msg.GetRead() // the field Read lists the runs whose payload the scaler already has
 	isCachedByScaler := make(map[string]bool, len(cachedIDs))
 	for _, id := range cachedIDs {
 		isCachedByScaler[string(id)] = true
@@ -73,7 +74,9 @@ func (s *Server) Work(
 			return nil, s.toRPCError(err)
 		}
 	}
-	// loadRunPayloads has cleared the RequestSeq of each run whose payload it loaded.
+	// loadRunPayloads has cleared the RequestSeq (the payload's key in the store) of each run whose payload
+	// it loaded. Drop the other queued runs that have such a key, unless the scaler already has their
+	// payload.
 	queued = slices.DeleteFunc(queued, func(run *wire.JobRun) bool {
 		return run.GetRequestSeq() > 0 && !isCachedByScaler[string(run.GetId())]
 	})

@@ -16,11 +16,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers (joins) and removes (leaves) workers of one edge. A worker is a process that
-// connects to an edge to serve a function, as opposed to a workload, whose replicas the orchestrator runs.
+// ChangeWorkers registers (joins) and removes (leaves) workers of one edge (a proxy process). A worker is a
+// process that connects to an edge to serve a function, as opposed to a workload, whose replicas the
+// orchestrator runs.
 //
-// The response has one verdict per join, which accepts or refuses it. For a join without a verdict, the
-// response's NotNow field gives the reason why the worker must retry later.
+// The response has one verdict per join, which accepts or refuses it. If a join's verdict is left at zero,
+// the worker must retry later, and the response's NotNow field gives the reason.
 func (s *Server) ChangeWorkers(
 	ctx context.Context, r *connect.Request[wire.ChangeWorkersRequest],
 ) (*connect.Response[wire.ChangeWorkersResponse], error) {
@@ -36,6 +37,8 @@ func (s *Server) ChangeWorkers(
 	plan := workerPlan{server: s, session: change.GetSession()}
 	plan.response.Verdicts = make([]wire.WorkerVerdict, len(change.GetJoins()))
 	if len(change.GetJoins()) > 0 {
+		// New workers are accepted only while a scaler polls for them. Wait briefly in case it is between two
+		// polls.
 		plan.homeNamespace, plan.scalerIsWatching = s.workerWatchers.awaitWatcher(ctx)
 	}
 	s.config.Node.View(func(m *fsm.Machine) { plan.build(m, change) })
@@ -51,7 +54,9 @@ func (s *Server) ChangeWorkers(
 				plan.response.NotNow = result.Detail
 			}
 			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()); ok {
-				s.OnFunctionChanged(e) // a workload may have taken the name since the plan was made
+				// A workload may have taken the name since the plan was made. If so, this has the worker
+				// unregistered again.
+				s.OnFunctionChanged(e)
 			}
 		}
 	}
@@ -104,6 +109,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	retryReason := p.reasonToRetryLater(m)
 	for i, j := range change.GetJoins() {
 		registered, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
+		// A worker's function records its namespace only if that differs from the one SlimFaas runs in.
 		if p.homeNamespace == "" || f.GetNamespace() == p.homeNamespace {
 			f.Namespace = ""
 		}
@@ -123,7 +129,8 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			continue
 		case isNewName && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
-			// Edges of older releases do not know this verdict, and show the reason instead.
+			// Refused: the worker would receive the calls that a removed workload left under this name. Edges
+			// of older releases do not know this verdict, and show NotNow instead.
 			p.response.NotNow = "calls of a workload are stored under the name"
 			continue
 		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
@@ -146,6 +153,7 @@ func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
 	}
 	for _, s := range m.Sessions() {
 		isEdge := wire.SessionKind(s.Kind) == wire.SessionKind_SESSION_KIND_EDGE
+		// An edge that supports workers appends this suffix to its incarnation, the ID of its process.
 		if isEdge && !s.Expired && !strings.HasSuffix(s.Incarnation, wire.WorkerSupportSuffix) {
 			return "an edge runs an older release"
 		}
@@ -189,9 +197,9 @@ func (s *Server) proposeWorkerCommands(
 	return results, err
 }
 
-// EndWorkerCall is the RPC that records the result of an async call, which a worker sent on a different
-// connection than the attempt used. A success counts even while the call waits for a retry. A failure counts
-// only for a running attempt.
+// EndWorkerCall is the RPC that records the result of an async call when the worker reports it on another
+// connection than the one on which it received the call. A success is recorded even if the call is already
+// waiting for a retry. A failure is recorded only while an attempt is running.
 func (s *Server) EndWorkerCall(
 	ctx context.Context, r *connect.Request[wire.EndWorkerCallRequest],
 ) (*connect.Response[wire.EndWorkerCallResponse], error) {

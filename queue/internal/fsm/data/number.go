@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Counter arithmetic runs when log entries are replayed, so its results must be the same in every release.
+// A counter is a stored value whose text is a number, and which a write can add to. Every node computes the
+// result itself when it applies or replays the Raft log, so the arithmetic must be the same in every release.
 
 const (
 	// maxNumberLength is the maximum length in bytes of a value that can be treated as a number.
@@ -18,7 +19,8 @@ const (
 	// System.Decimal in .NET.
 	decimalBits      = 96
 	maxDecimalPlaces = 28
-	// maxExponent limits the size of the intermediate values in decimal arithmetic.
+	// maxExponent is the largest magnitude of the exponent in a number such as 1e5. It keeps the exact
+	// intermediate values small.
 	maxExponent = 999
 )
 

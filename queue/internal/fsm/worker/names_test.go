@@ -14,6 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// joinCommand returns the command that registers a worker, a process that connects to SlimFaas to serve a
+// function. The function's record is created with its first worker. "Name" in these tests means such a
+// record.
 func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
 	return &wire.WorkerCommand{
 		Join: &wire.WorkerJoin{Worker: &wire.Worker{Id: id, Function: record.GetName()}, Function: record},
@@ -28,6 +31,7 @@ func (fx *fixture) joinAndLeave(record *wire.WorkerFunction) {
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"visitor"}})
 }
 
+// storeDeadLetter submits a call of the named function, starts an attempt, and fails the call permanently.
 func (fx *fixture) storeDeadLetter(id raftcmd.ID, name string) {
 	fx.apply(raftcmd.Accept{ID: id, Function: name})
 	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).IssuedID
@@ -38,6 +42,7 @@ func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	fx := newFixture(t)
 	fx.joinAndLeave(&wire.WorkerFunction{Name: "f"})
 	fx.storeDeadLetter(raftcmd.ID{1}, "f")
+	// retentionMs is how long the fixture keeps an unused name.
 	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
@@ -53,6 +58,7 @@ func TestDeleteNamesCommandRemovesConnectedAndUnusedNames(t *testing.T) {
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
 		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
+	// A worker name is deleted when a workload (a function whose replicas the orchestrator runs) takes it.
 	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
 	fx.applyWorkerCommand(fx.DeleteNamesCommand(workloadNames))
 	if fx.DeleteNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 ||
@@ -135,6 +141,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		}
 		changes := fx.Changes(fx.nowMs, knownRevision)
 		knownRevision = changes.GetRevision()
+		// A partial list has only the functions that changed since knownRevision, each with all its workers.
 		if changes.GetPartial() {
 			partialCount++
 		} else {

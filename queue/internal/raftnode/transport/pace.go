@@ -9,8 +9,9 @@ import (
 )
 
 // TicksPerTimeout is the number of Pacer ticks, and so of an idle leader's heartbeats, in an election
-// timeout. With four, a process may stall for three quarters of the timeout without causing an election,
-// compared with four fifths under the Raft library's own timing.
+// timeout. With heartbeats a quarter of the timeout apart, the leader may stall for the other three quarters
+// without causing an election. That is close to the Raft library's own margin: its heartbeats are up to a
+// fifth of the timeout apart.
 const TicksPerTimeout = 4
 
 // Pacer aligns an idle leader's messages on common ticks to save CPU wake-ups. These messages are heartbeats,
@@ -71,8 +72,9 @@ func (p *Pacer) NoteAppend(index uint64) {
 	signalEvent(&p.logChanged)
 }
 
-// delayHeartbeat waits for the first tick after confirmedAt, the send time of the last acknowledged request.
-// Heartbeats from a new leader, or to a follower that is late, are therefore not delayed.
+// delayHeartbeat waits for the first tick after confirmedAt, the send time of the last request that the
+// follower acknowledged. If the leader is new or the follower has not responded lately, that tick has already
+// passed, and the heartbeat is not delayed. A read (see BeginRead) also ends the wait.
 func (p *Pacer) delayHeartbeat(ctx context.Context, confirmedAt time.Time) {
 	tickAt := notify.NextAligned(confirmedAt, p.interval)
 	if time.Until(tickAt) <= 0 {

@@ -16,8 +16,8 @@ const (
 	ballastFile = "ballast"
 	// The ballast takes at most the disk's size divided by ballastDiskDivisor.
 	ballastDiskDivisor = 20
-	// hysteresisPercent is how far usage must fall below a threshold before the level drops. It prevents
-	// flapping.
+	// hysteresisPercent is how many percentage points usage must fall below a threshold before the Level
+	// drops. It prevents flapping.
 	hysteresisPercent = 2
 )
 
@@ -30,7 +30,8 @@ const (
 	LevelNormal Level = iota
 	// LevelRejectCalls means that the queue rejects new async function calls.
 	LevelRejectCalls
-	// LevelTransferLeadership means that another node should lead. Half of the ballast is released.
+	// LevelTransferLeadership means that this node should not be the Raft leader. On reaching this level,
+	// Check releases half of the ballast.
 	LevelTransferLeadership
 	// LevelHaltLog means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
 	// and a full disk.
@@ -66,9 +67,10 @@ func (l Limits) Validate() error {
 
 // Space is the usage of a file system.
 type Space struct {
-	UsedPercent float64 // percent of the space available to unprivileged processes
-	FreeBytes   int64
-	TotalBytes  int64
+	UsedPercent float64 // used space as a percentage of used plus free space, as df reports it
+	// FreeBytes excludes the blocks that are reserved for root.
+	FreeBytes  int64
+	TotalBytes int64
 }
 
 // Stat returns the usage of the file system that contains dir.
@@ -108,8 +110,8 @@ type Disk struct {
 	ballastBytes int64
 }
 
-// NewDisk checks the usage once and reserves the ballast if there is enough space. stat is Stat, except in
-// tests.
+// NewDisk checks the usage once and reserves the ballast if there is enough space. stat measures the usage:
+// pass this package's Stat function, or a fake in tests.
 func NewDisk(dir string, limits Limits, stat func(dir string) (Space, error), log *slog.Logger) (*Disk, error) {
 	d := &Disk{dir: dir, limits: limits, log: log, stat: stat}
 	if info, err := os.Stat(d.ballastPath()); err == nil {

@@ -29,8 +29,8 @@ type Identity struct {
 	// ClusterID is the installation ID, which all nodes of a cluster share and which tells their data from
 	// another cluster's. It is empty until the node has learned it.
 	ClusterID string `json:"cluster,omitempty"`
-	// Epoch counts the starts on this directory. The log's copy is written first, so it may be one ahead but
-	// never behind.
+	// Epoch counts how often the node has started with this directory. Each start updates the copy in the
+	// Raft log before this file, so after a crash that copy may be one ahead, but never behind.
 	Epoch uint64 `json:"epoch"`
 	// IsRefilling is set while the leader copies its data into the directory. Meanwhile the node's log may be
 	// shorter than its peers remember.
@@ -39,8 +39,9 @@ type Identity struct {
 	// so the node may vote at once. Otherwise the directory replaces a lost one, and the node must catch up
 	// before it votes.
 	IsNewNode bool `json:"added,omitempty"`
-	// SequenceFloor is set by a restore or a recovery. New sequence numbers, which clients see as ETags, must
-	// exceed it, because lower ones may have been issued for data that was lost.
+	// SequenceFloor is a lower bound for new sequence numbers, which clients see as ETags. A restore from a
+	// backup or a recovery sets it, because both can lose recent data, and the numbers issued for that data
+	// must not be reused.
 	SequenceFloor uint64 `json:"sequenceFloor,omitempty"`
 }
 

@@ -53,7 +53,9 @@ func (m *payloadModel) commitRandomLayer() {
 		m.live[seq] = payload
 		delete(m.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
-		if m.log != nil && m.rand.IntN(8) > 0 { // the others model stored responses, which are not in the log
+		// Seven of eight payloads are also in the Raft log entry. The rest stand for stored responses, which
+		// have no location in the log.
+		if m.log != nil && m.rand.IntN(8) > 0 {
 			op.LogLocation = fsm.LogLocation{Index: m.lastLogIndex, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
@@ -99,6 +101,7 @@ func (m *payloadModel) commitRandomLayer() {
 		put(1+m.rand.Uint64N(m.lastSeq), m.randomBytes(m.rand.IntN(2000)))
 	}
 	if m.log != nil {
+		// Append takes a list of records, each a list of parts: here one record of one part.
 		if err := m.log.Append(m.lastLogIndex, [][][]byte{{entry}}); err != nil {
 			m.t.Fatal(err)
 		}
@@ -199,7 +202,8 @@ func (m *payloadModel) checkStore() (blocks int) {
 					}
 				}
 			}
-			// The store must dissolve a block when less than 1/sparseBlockRatio of its bytes are live.
+			// When less than 1/sparseBlockRatio of a block's bytes are live, the store must move the live
+			// values elsewhere and delete the block.
 			if liveBytes*sparseBlockRatio < len(b.valueArea) {
 				m.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.valueArea))
 			}
@@ -262,6 +266,8 @@ func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 }
 
 func TestRandomPayloadOperationsMatchModel(t *testing.T) {
+	// Sequential only skips this CPU-heavy test under the race detector. It does not conflict with
+	// t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	seed := rand.Uint64()
@@ -356,7 +362,8 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 		return errors.Join(putMeta(tx, keyApplied, 5),
 			tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withChecksum(fsm.BucketPayload, key, []byte("old"))))
 	})
-	// Require a state at log index 5 or later, and pass no Raft log.
+	// The file above is at log index 5, which is also the minimum that Open is told to require. nil means no
+	// Raft log.
 	s, err := Open(dir, 5, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -367,6 +374,7 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+	// fileVersionWithKinds is the newest file version that this release knows.
 	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithKinds+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
