@@ -50,6 +50,8 @@ func newCluster(t *testing.T, size int, configure ...func(*Config)) *cluster {
 	c := &cluster{t: t, secretsDir: t.TempDir(), tokens: map[string]string{}}
 	c.writeSecrets()
 	for i := range size {
+		// RoutesAddress is where the nodes' message bus servers connect to each other. BusAddress is for the
+		// bus's clients.
 		addresses := testkit.FreeAddresses(t, 3)
 		c.members = append(c.members, Member{
 			Name: "queue-" + string(rune('0'+i)), RaftAddress: addresses[0], APIAddress: addresses[1],
@@ -100,6 +102,7 @@ func (n *testNode) shutdown(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s ended with: %v", n.config.Name, err)
 		}
+		// Let a second shutdown, from the test's cleanup, return at once.
 		n.runErr <- nil
 	case <-time.After(30 * time.Second):
 		t.Errorf("%s does not stop", n.config.Name)
@@ -291,10 +294,9 @@ func (c *cluster) waitForFinalState(
 	return call
 }
 
-// fakeEdge plays the side of the edge (the reverse proxy) on the stream that delivers async calls. It
-// receives grants, each of which assigns it one attempt of a call, and sends back results. A grant's fence is
-// the fencing token of the attempt. DeliverUp is any message to the queue, and DeliverDown any message from
-// it.
+// fakeEdge stands in for an edge (the reverse proxy) on the stream that delivers async calls. It receives
+// grants and sends back results. A grant tells the edge to make one attempt of a call, and its fence (fencing
+// token) identifies that attempt. DeliverUp is any message to the queue, and DeliverDown any message from it.
 type fakeEdge struct {
 	c        *cluster
 	sendMu   sync.Mutex
@@ -305,9 +307,11 @@ type fakeEdge struct {
 }
 
 // attachEdge opens a delivery stream to node. incarnation identifies one start of the edge process, and
-// capacity is how many attempts it accepts at once. runningAttempts are those that it still has in progress
-// ("holds") from an earlier stream. The edge sends heartbeats until the test ends or it is cancelled, because
-// on a busy machine a test outlasts the time after which the queue expires a silent edge's session.
+// capacity is how many attempts it accepts at once. runningAttempts are those still in progress from an
+// earlier stream, which the protocol calls held.
+//
+// The queue expires the session of a silent edge, and on a busy machine a test can outlast that timeout. So
+// the edge sends heartbeats until the test ends or fakeEdge.cancel is called.
 func (c *cluster) attachEdge(
 	node *testNode, name, incarnation string, capacity uint32, runningAttempts ...*wire.Held,
 ) *fakeEdge {
@@ -461,7 +465,8 @@ func (e *fakeEdge) sendRunningAttempts(runningAttempts ...*wire.Held) {
 	})
 }
 
-// startHeartbeats sends an empty heartbeat every second until ctx is done, at the latest when the test ends.
+// startHeartbeats sends a heartbeat every second until ctx is done, at the latest when the test ends. These
+// heartbeats carry no list of running attempts.
 func (e *fakeEdge) startHeartbeats(ctx context.Context) {
 	var wg sync.WaitGroup
 	e.c.t.Cleanup(func() { e.cancel(); wg.Wait() })

@@ -26,7 +26,8 @@ type tableAdapter struct {
 // Synced reports whether this node has received the complete table.
 func (a tableAdapter) Synced() bool { return a.functionTable.Synced() }
 
-// Function looks up a function by the name under which its calls are stored (see package naming).
+// Function looks up a function by the name under which its calls are stored. That name is stable, whereas the
+// name in the function table can change with the set of watched Kubernetes namespaces (see package naming).
 func (a tableAdapter) Function(storedName string) (dispatch.Function, bool) {
 	entry, ok := a.nameResolver.Lookup(storedName)
 	if !ok {
@@ -41,6 +42,7 @@ func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
+	// The workload is name.namespace on Kubernetes, and empty elsewhere.
 	return toDispatchFunction(a.nameResolver.StoredName(name, entry.Record.GetWorkload()), entry), true
 }
 
@@ -57,8 +59,8 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
 			len(r.GetName()) <= maxReplicaNameLen {
 			f.ReadyReplicas = append(f.ReadyReplicas, r.GetName())
-			// A worker is a replica that connects to an edge (a proxy node) to receive calls. Its session is
-			// that edge's session with the queue.
+			// A worker is a replica that connects to an edge (a proxy node) to receive calls, so only that
+			// edge can reach it. GetSession identifies the edge, by the ID of its session with the queue.
 			if worker := r.GetWorker(); worker != nil {
 				if f.WorkerSessions == nil {
 					f.WorkerSessions = map[string]uint64{}
@@ -70,8 +72,8 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 	return f
 }
 
-// initTableFollower sets up the follower that keeps the local copy of the function table current. It pulls
-// from the leading scaler and falls back to the other queue nodes.
+// initTableFollower sets up tableFollower, which keeps the local copy of the function table current.
+// tableFollower pulls the table from the leading scaler, and falls back to the other queue nodes.
 func (a *App) initTableFollower(tlsConfig *tls.Config) {
 	// The function literal returns the API address of the leading scaler.
 	a.clusterClient = rpc.NewClusterClient(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {

@@ -12,8 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A busy response (such as 429 or 503) asks to be called later. The call is then postponed: it is retried
-// without using up an attempt, until it has been getting busy responses for maxBusyDuration.
+// With a busy response (such as 429 or 503), a function asks to be called again later. The call is then
+// postponed: it is retried without using up an attempt, until it has been getting busy responses for
+// maxBusyDuration (an hour).
 func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
@@ -22,12 +23,14 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	customDelaysSpec.Configuration.DefaultAsync.OwnTimeouts = true // the function configures its own TimeoutRetries
 	customStatusesSpec.Configuration.DefaultAsync.HttpStatusRetries = []int{429, 500}
 	for name, tc := range map[string]struct {
-		spec         *function.Specification
-		status       uint32
+		spec   *function.Specification
+		status uint32
+		// busyDuration is how long the call has been getting busy responses.
 		busyDuration time.Duration
-		attempts     uint32
-		outcome      raftcmd.Outcome
-		maxWait      time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
+		// attempts counts the attempts, including the current one; the default specification allows 4.
+		attempts uint32
+		outcome  raftcmd.Outcome
+		maxWait  time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
 	}{
 		"408":                           {&defaultSpec, 408, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 		"423":                           {&defaultSpec, 423, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
@@ -100,8 +103,9 @@ type fakeReplica struct {
 	jitter       time.Duration // maximum extra network delay in each direction
 }
 
-// A thousand calls to a function with little capacity must finish almost as fast as that capacity allows,
-// with few 429 responses.
+// After busy responses, the assigner throttles a function by lowering its concurrency limit. A thousand calls
+// to a function with little capacity must still finish almost as fast as that capacity allows, with few 429
+// responses.
 func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 	t.Parallel()
 	const calls, workDuration, latency = 1000, 50 * time.Millisecond, time.Millisecond
@@ -205,8 +209,8 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 	}
 }
 
-// A function that gives only busy responses is called rarely, and its calls eventually become dead letters,
-// one by one.
+// A function that gives only busy responses is called rarely, and its calls eventually fail permanently (are
+// counted as Dead), one by one.
 func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -232,6 +236,7 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	if requests > 600 || counts.Dead > 0 {
 		t.Errorf("%d requests in an hour, %+v", requests, counts)
 	}
+	// The demand is what the queue reports to the scaler about a function's calls.
 	demand := fx.assigner.demandSnapshot(fx.now)[0]
 	// AtOnce is the concurrency limit after throttling.
 	if demand.GetAtOnce() != 1 || demand.GetBusyStatus() != 503 ||

@@ -37,8 +37,8 @@ func (fx *fixture) changeLeader() {
 	}, true, Limits{}.withDefaults())
 }
 
-// setFunction puts a function into the table, with its concurrency limits and ready replicas. It retries
-// status 500 after 10 and 20 seconds.
+// setFunction puts a function into the function table, with its concurrency limits and ready replicas. Calls
+// to it that get status 500 are retried after 10 seconds, and then after 20.
 func (fx *fixture) setFunction(name string, limit, limitPerReplica int, replicas ...string) {
 	s := specWithRetries([]int{10, 20}, 500)
 	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, limitPerReplica
@@ -78,6 +78,7 @@ func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOpti
 // it. The edge can make up to capacity attempts at a time.
 func (fx *fixture) connectEdge(name string, capacity uint32) *session {
 	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
+	// IssuedID is the ID of the new session, and "queue-0" the name of this queue node.
 	s := fx.assigner.sessions[r[0].IssuedID]
 	fx.assigner.attachStream(s, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: capacity}}, "queue-0", fx.now)
 	return s
@@ -126,7 +127,8 @@ func (fx *fixture) getCall(id raftcmd.ID) fsm.Call {
 	return c
 }
 
-// advanceClock advances the clock by d, renews liveSessions, and commits whatever has become due.
+// advanceClock advances the clock by d, keeps liveSessions from expiring, and commits whatever has become
+// due.
 func (fx *fixture) advanceClock(d time.Duration, liveSessions ...*session) {
 	fx.now = fx.now.Add(d)
 	for _, s := range liveSessions {

@@ -39,6 +39,7 @@ func TestBacklogMatchesMapModel(t *testing.T) {
 	for range 3 { // fill, then drain
 		for range 40_000 {
 			seq++
+			// sizeAndExternalBit packs the payload size and a flag. Its value does not matter here.
 			b.add(compactCall{id: id(seq), seq: seq, sizeAndExternalBit: uint32(seq)})
 			isPresent[seq] = true
 			if random.IntN(3) == 0 {
@@ -65,8 +66,8 @@ func TestBacklogMatchesMapModel(t *testing.T) {
 	}
 }
 
-// The incrementally updated hash must equal the sum of the record hashes, and must change if any bit of the
-// state does.
+// The state is stored as records (key-value pairs in buckets). Machine.Hash, which is updated incrementally,
+// must equal the sum of the records' hashes, and must change if any bit of the state does.
 func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 	t.Parallel()
 	machineWithCalls := func(payload string, functions ...string) *Machine {
@@ -124,6 +125,7 @@ func (b *backlog) approxBytes() int {
 	for i := range b.positionByID.shards {
 		slots += len(b.positionByID.shards[i].slots)
 	}
-	// A compactCall takes 40 bytes, and a slot of the ID table 8.
+	// chunkOrder has one element for each allocated chunk of calls. A compactCall takes 40 bytes, and a slot
+	// of the ID table 8.
 	return len(b.chunkOrder)*callsPerChunk*40 + slots*8
 }

@@ -33,7 +33,7 @@ type callState struct {
 
 	idempotencyKeys   map[keyDigest]keyRecord
 	keysByExpiry      priority.Heap[keyExpiry]
-	secondaryKeyCount int // number of idempotencyKeys that another caller had used first
+	secondaryKeyCount int // entries of idempotencyKeys for a key that another caller used first
 
 	loadedFinishedCalls []*call // used only by Load: finished calls that are not yet in any list
 
@@ -91,8 +91,9 @@ type call struct {
 	isExternal      bool // sent by an external caller without an API key
 }
 
-// attempt is the additional state of a Running or AwaitingCallback call. The previous state and start time
-// are restored if the edge gives the call back without having sent it (raftcmd.OutcomeReleased).
+// attempt is the additional state of a Running or AwaitingCallback call. An edge (a proxy node) makes the
+// attempt by sending the call to a replica. If the edge gives the call back unsent (raftcmd.OutcomeReleased),
+// the previous state and start time are restored.
 type attempt struct {
 	sessionID           uint64 // the delivering edge's session; 0 while AwaitingCallback
 	fence               uint64 // fencing token: the log index of the entry that started the attempt
@@ -105,8 +106,8 @@ type attempt struct {
 type callExtras struct {
 	expiresAtMs         int64  // no attempt starts after this time; 0 means never
 	responseRetentionMs uint64 // how long to retain the response; 0 if not requested
-	responseSeq         uint64 // payload sequence number of the retained response; 0 if none
-	// responseSize is in bytes. It is not part of any record; see LoadResponseSizes.
+	responseSeq         uint64 // key of the retained response in BucketPayload; 0 if none
+	// responseSize is in bytes. It is not persisted; LoadResponseSizes restores it from the stored response.
 	responseSize        uint64
 	responseExpiresAtMs int64 // set when the call finishes with a retained response
 	uploadedBody        *Body // nil if there is no uploaded body, or it has been removed
@@ -185,7 +186,7 @@ func (m *Machine) loadCall(op Op) error {
 		m.loadedFinishedCalls = append(m.loadedFinishedCalls, c)
 		return nil
 	}
-	// A previous state of 0 counts the call as new.
+	// 0 stands for no previous state, so the call is only added to the counts.
 	c.function.counters.countTransition(0, c.state)
 	m.updateUnfinishedUsage(c, 0, c.state)
 	m.addRequestUsage(c)

@@ -19,7 +19,7 @@ type Usage struct {
 // TotalUsage returns the usage of all calls.
 func (m *Machine) TotalUsage() Usage { return m.totalUsage }
 
-// ExternalUsage returns the combined usage of external callers without an API key.
+// ExternalUsage returns the combined usage of the calls from external callers that presented no API key.
 func (m *Machine) ExternalUsage() Usage { return m.externalUsage }
 
 // UsageOf returns the usage of a function's calls, which is zero if the function has never had a call.
@@ -86,13 +86,13 @@ func (m *Machine) subtractResponseUsage(c *call) {
 	})
 }
 
-// LoadResponseSizes completes the usage of a machine returned by Load. No record holds the size of a retained
-// response, so it is read from the store: payloadSize must return the length of the payload with the given
-// sequence number.
+// LoadResponseSizes adds the retained responses to the usage of a machine returned by Load. Their sizes are
+// not persisted, but each response is stored as a payload: payloadSize must return the length of the payload
+// with the given sequence number.
 func (m *Machine) LoadResponseSizes(payloadSize func(seq uint64) (uint64, error)) error {
 	var callsWithResponse []*call
-	// The backlog holds only queued calls, which have no response. extras holds the fields that few calls
-	// need, and responseSeq is 0 if no response is retained.
+	// The backlog, the compact storage for newly queued calls, can be skipped because its calls have no
+	// response. extras holds the fields that few calls need, and responseSeq is 0 if no response is retained.
 	for _, c := range m.callsOutsideBacklog {
 		if c.extras != nil && c.extras.responseSeq != 0 {
 			callsWithResponse = append(callsWithResponse, c)

@@ -17,6 +17,7 @@ import (
 func (r request) getSavings(ctx context.Context) (any, error) {
 	var summaries []statsfsm.SleepSummary
 	var systemUsage *wire.StatsUse
+	// Week is the default for a request without a range parameter.
 	query, err := r.readStats(ctx, statsfsm.Week, func(s *statsfsm.State, query statsQuery) {
 		summaries, systemUsage = s.SleepSummaries(query.function, query.timeRange, query.nowUnixMs), s.SystemResourceUsage()
 	})
@@ -28,8 +29,9 @@ func (r request) getSavings(ctx context.Context) (any, error) {
 }
 
 // computeSavings totals the savings of the functions in summaries and, if withBreakdown is set, also lists
-// them by function and by namespace. systemUsage is the CPU and memory of SlimFaas itself. All averages are
-// over the time in which any of the functions existed, so that the breakdown adds up to the total.
+// them by function and by namespace. systemUsage is the CPU and memory of SlimFaas itself, and is returned as
+// Savings.Own. All averages use the same period, the time in which at least one of the functions existed, so
+// that the breakdown adds up to the total.
 func computeSavings(
 	query statsQuery, summaries []statsfsm.SleepSummary, systemUsage *wire.StatsUse, withBreakdown bool,
 ) stats.Savings {
@@ -101,8 +103,10 @@ func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.S
 		}
 	}
 	_, observedMs := observedSpan(summaries)
+	// Seconds is how long at least one of the functions existed.
 	s.Seconds = float64(observedMs) / 1000
 	s.Asleep = roundedMean(asleepMs, existedMs) // a fraction of the time, from 0 to 1
+	// Replicas is the mean number that actually ran, whereas Memory and Cores are the mean amounts saved.
 	s.Replicas = roundedMean(replicaMs, float64(periodMs))
 	s.Memory, s.Cores = int64(roundedMean(savedByteMs, float64(periodMs))), roundedMean(savedCoreMs, float64(periodMs))
 	return s

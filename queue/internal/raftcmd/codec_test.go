@@ -93,7 +93,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := byte(1)
-		// Each case names the last opcode of the preceding version.
+		// Opcodes are numbered in the order they were introduced. Each case compares with the last opcode of
+		// version want-1.
 		switch op := c.opcode(); {
 		case op > opKindCommand:
 			want = 6

@@ -45,7 +45,7 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 		tc.changeRemote(&remote)
 		// The peer's own poll delivers its new status.
 		filter.recordRequest("m", remote)
-		for range 2 { // an unanswered poll is required again
+		for range 2 { // no response is recorded in between, so a poll that was due must still be due
 			if got := filter.canSkip(tc.ownName, "m", now.Add(tc.elapsed), own); got != tc.wantSkip {
 				t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
 			}

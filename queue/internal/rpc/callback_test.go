@@ -45,6 +45,7 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 			}
 		}
 		id := raftcmd.ID{1}
+		// The catalog is the set of configured jobs.
 		catalog := newJobCatalog(t, map[string]job.Configuration{
 			// The job "write" calls back the path "ended" of the function "notify".
 			"write": {Image: "img:1", JobCallbackFunction: "notify/ended"},

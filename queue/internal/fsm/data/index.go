@@ -17,10 +17,12 @@ const (
 	neverExpires = math.MaxInt64
 )
 
-// index holds records (encoded Items) sorted by key. The records are packed into pages, so a million of them
-// take about 60 MB and contain no pointers for the garbage collector to follow.
+// index holds records sorted by key. A record is an encoded Item, the metadata of a stored value or file. The
+// records are packed into pages, so a million of them take about 60 MB and contain no pointers for the
+// garbage collector to follow.
 //
-// Page boundaries differ between nodes, so no result may depend on them. The zero value is an empty index.
+// Page boundaries differ between nodes, and all nodes must compute the same results, so no result may depend
+// on the boundaries. The zero value is an empty index.
 type index struct {
 	pages []page // no page is empty
 }

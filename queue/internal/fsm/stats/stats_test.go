@@ -24,8 +24,8 @@ const (
 	hourMs   = 60 * minuteMs
 )
 
-// fixture is a state machine with only the statistics kind (pluggable state machine), and the records that it
-// has written.
+// fixture holds an fsm.Machine and the records that the machine has written. The machine's only kind
+// (pluggable state machine) is this package's Kind, whose state is the embedded State.
 type fixture struct {
 	*State
 	t               *testing.T
@@ -42,8 +42,8 @@ func newFixture(t *testing.T) *fixture {
 	}
 }
 
-// report applies the entries as a new report from the given sender, which is the ID of an edge process or of
-// a scaler's term as leader.
+// report applies the entries as a new report. sender identifies either an edge (proxy) process or one
+// scaler's term as leader.
 func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
 	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.entryIndex + 1, Entries: entries})
 }
@@ -80,7 +80,8 @@ func (fx *fixture) reloadState() *State {
 	return s
 }
 
-// total sums a function's statistics over all steps (time buckets) of r. An empty name selects all functions.
+// total sums a function's statistics over all steps (time buckets) of r, the last hour or week. An empty name
+// selects all functions.
 func (fx *fixture) total(name string, r Range) (total Sums) {
 	steps, _ := fx.Steps(name, r, fx.nowMs)
 	for _, s := range steps {
@@ -134,6 +135,7 @@ func callsEntry(name string, n uint32, seconds float32) *wire.StatsEntry {
 // from scratch.
 func TestStepsMatchEventModel(t *testing.T) {
 	testkit.Sequential(t)
+	// An event has the given replicas during [from, to), in Unix milliseconds. Its calls occur at from.
 	type event struct{ from, to, replicas, calls int64 }
 	for seed := range uint64(20) {
 		random, fx := rand.New(rand.NewPCG(seed, 1)), newFixture(t)

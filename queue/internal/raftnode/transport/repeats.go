@@ -34,9 +34,9 @@ type followerContact struct {
 
 // canSkip reports whether req can be dropped. If not, it records req as sent.
 //
-// Repeats are sent while heartbeats are late, because they renew the leader's lease as heartbeats do. A
-// repeat is also sent after a failed heartbeat: the follower may have restarted, and only sending reveals a
-// broken pipeline.
+// An acknowledged repeat renews the leader's lease just as a heartbeat does, so repeats are sent while
+// heartbeats are late (nothing confirmed for a third of electionTimeout). A repeat is also sent after a
+// failed heartbeat: the follower may have restarted, and only sending reveals a broken pipeline.
 func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, contact followerContact) bool {
 	if len(req.Entries) > 0 {
 		*r = repeatFilter{}

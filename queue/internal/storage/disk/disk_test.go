@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// A Level says how the node restricts itself as its disk fills. LevelHaltLog, which stops the Raft log from
+// growing, begins halfway between TransferLeadershipPercent and 100, here at 95. A level is only left once
+// usage is more than hysteresisPercent below its threshold.
 func TestLevelThresholdsAndHysteresis(t *testing.T) {
 	t.Parallel()
 	limits := Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90}
@@ -144,6 +147,8 @@ func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	}
 }
 
+// After a failed write, the page cache may hold data that is not on disk. MarkWriteFailure leaves a marker
+// file, which the next EvictPageCacheIfWriteFailed acts on and removes.
 func TestPageCacheIsEvictedOnceAfterWriteFailure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -41,7 +41,7 @@ func (w *WriteWatch) Slot(i int) *Slot { return w.slots[i] }
 
 // TrackWrite calls f and tracks it as a write in progress.
 func (s *Slot) TrackWrite(f func() error) error {
-	rest.MarkActive() // An idle process lowers GOMAXPROCS. Restore it, because the write blocks a thread.
+	rest.MarkActive() // Package rest lowers GOMAXPROCS when idle. Restore it: the write blocks a thread.
 	s.startedAtNanos.Store(int64(time.Since(s.watch.createdAt)) + 1)
 	defer s.startedAtNanos.Store(0)
 	return f()
@@ -58,9 +58,10 @@ func (w *WriteWatch) OldestWriteAge() (oldestAge time.Duration) {
 	return oldestAge
 }
 
-// Monitor calls report with the result of OldestWriteAge repeatedly, until ctx is done. A write that exceeds
-// limit is reported at most limit/10 later. Monitor sleeps for as long as no write can reach the limit,
-// unless report returns true; then it polls every limit/10.
+// Monitor calls report with the result of OldestWriteAge repeatedly, until ctx is done. A write that takes
+// longer than limit is reported at most limit/10 after it reaches the limit. If report returns true, the next
+// call follows after limit/10. Otherwise Monitor sleeps until the earliest time at which a write could reach
+// the limit.
 func (w *WriteWatch) Monitor(
 	ctx context.Context, limit time.Duration, report func(oldestAge time.Duration) (keepPolling bool),
 ) {

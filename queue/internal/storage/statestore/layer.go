@@ -16,10 +16,13 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// maxLayerBytes is the size at which a layer (an in-memory write buffer) is full. Overwritten values count
-// too, because they may share an allocation with values still in use: all payloads of a log entry share one
-// allocation. There are at most two layers, which bounds the log to replay after a crash. A call that is
-// accepted and finished within one layer never has its payload written.
+// maxLayerBytes is the size at which a layer (an in-memory write buffer) is full and is written to the file.
+// Overwritten values count too, because they may share an allocation with values still in use: all payloads
+// of a Raft log entry share one allocation.
+//
+// A crash loses at most two layers, the one being filled and the one being written, so this size also bounds
+// how much of the log must be replayed. The payload of a call that is accepted and finished within one layer
+// is deleted in that layer, and never reaches the file.
 const maxLayerBytes = 8 << 20
 
 // seqKeySize is the size of a numeric key, in bytes.
@@ -33,7 +36,7 @@ const opOverheadBytes = 40
 
 // layer is an in-memory write buffer. It holds the latest value of each key, or nil if the key was deleted.
 type layer struct {
-	bySeq        [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
+	bySeq        [fsm.NumBuckets]seqMap            // for eight-byte keys (sequence numbers), which nearly all are
 	byName       [fsm.NumBuckets]map[string][]byte // for all other keys
 	sizeBytes    int
 	appliedIndex uint64 // log index of the state including this layer; 0 if empty

@@ -1,11 +1,11 @@
 // Package statestore persists a queue node's state machine: the key-value operations that package fsm emits,
-// together with the log index that they bring the state to.
+// together with the index of the last Raft log entry that they reflect.
 //
 // Entries are not synced one by one, because the Raft log is the source of truth. Commit adds operations to a
-// layer, an in-memory write buffer that is readable at once. A goroutine writes each full layer and its index
-// to a bbolt file in one synced transaction, so the file always holds the state at exactly one index. A crash
-// loses only the newest layers, which are replayed from the log. The file is flushed before the log is
-// compacted (ADR 9).
+// layer, an in-memory write buffer that is readable at once. A goroutine flushes each full layer: it writes
+// the layer and its index to a bbolt file in one synced transaction, so the file always holds the state at
+// exactly one index. A crash loses only the unflushed layers, which are replayed from the log. The layers are
+// flushed before the log is compacted, that is, before its old entries are deleted (ADR 9).
 //
 // Small values are packed into blocks (see block.go), and payloads that are still in the log are stored as
 // references to it (see reference.go).
@@ -54,12 +54,13 @@ const (
 	fillPercent = 0.9
 
 	// stateFile is the live state. incomingFile is a snapshot received from the leader, and compactedFile a
-	// compacted copy; each is renamed to stateFile when it is installed.
+	// copy of stateFile without its free pages; each is renamed to stateFile when it is installed.
 	stateFile     = "state.db"
 	incomingFile  = "incoming.db"
 	compactedFile = "compacted.db"
 
-	// The file is compacted at startup if at least minFreeBytesToCompact and three quarters of it are free.
+	// The file is compacted at startup if its free space is at least minFreeBytesToCompact and at least three
+	// quarters of its size.
 	minFreeBytesToCompact = 64 << 20
 	// compactTxBytes is how much one transaction copies during compaction.
 	compactTxBytes = 16 << 20
@@ -191,8 +192,8 @@ func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 	return openState(s.path(stateFile))
 }
 
-// compactIfMostlyFree rewrites the file if it is mostly free, as after a drained backlog. bbolt never shrinks a file by
-// itself.
+// compactIfMostlyFree rewrites the file if it is mostly free space, as after many queued calls have finished.
+// bbolt never shrinks a file by itself.
 func (s *Store) compactIfMostlyFree(db *bbolt.DB) (*bbolt.DB, error) {
 	var size, freeBytes int64
 	err := db.View(func(tx *bbolt.Tx) error {
@@ -416,8 +417,8 @@ func (s *Store) lookupPayload(key []byte) ([]byte, error) {
 	return nil, fmt.Errorf("the referenced log entry is missing: %w", ErrDamaged)
 }
 
-// maxReadAttempts bounds the attempts to read a payload. A read is retried if the referenced entry has just
-// been compacted, because the payload is then in the file.
+// maxReadAttempts bounds the attempts to read a payload. A read is retried if the referenced log entry has
+// just been deleted, because a payload is copied into the file before its entry is deleted.
 const maxReadAttempts = 3
 
 // getFromLayers looks a key up in the in-memory layers. If found is true and value is nil, the key was
@@ -536,7 +537,7 @@ func (s *Store) databaseBytes() (size int64) {
 	return size
 }
 
-// FileSize returns the size of the state file and the free space within it, in bytes. It ignores unflushed
+// FileSize returns the same size as Size, and how many of those bytes are free pages. It ignores unflushed
 // layers.
 func (s *Store) FileSize() (fileBytes, freeBytes int64) {
 	s.dbMu.RLock()

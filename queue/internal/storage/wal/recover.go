@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// loadSegments opens and verifies the segments in the directory, and repairs what a crash may have left.
+// loadSegments opens and verifies the segments, the files that make up the log, and repairs what a crash may
+// have left.
 func (l *Log) loadSegments() error {
 	// Spares are files that an earlier run kept for reuse as new segments.
 	if err := l.removeSpares(); err != nil {
@@ -22,8 +23,8 @@ func (l *Log) loadSegments() error {
 		return fmt.Errorf("listing segments: %w", err)
 	}
 	slices.Sort(paths)
-	// The first index of the newest segment (0 if none) is also recorded outside the directory, so that the
-	// loss of that file is noticed.
+	// newestStore holds the first index of the newest segment (0 if none). It is kept outside the log's
+	// directory, so that the loss of that segment's file is noticed.
 	savedFirstIndex, err := l.newestStore.Load()
 	if err != nil {
 		return fmt.Errorf("looking up the newest segment: %w", err)
@@ -38,8 +39,8 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 		if s == nil { // a crash interrupted the creation of this file
-			// The NewestSegmentStore names a segment only after its header is synced. So if it names this
-			// one, the missing header is corruption and not the result of a crash.
+			// A segment's first index is saved in newestStore only after its header is synced. So if the
+			// saved index is this segment's, the missing header is corruption and not the result of a crash.
 			if savedFirstIndex != 0 && filepath.Base(path) == segmentName(savedFirstIndex) {
 				return fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 			}
