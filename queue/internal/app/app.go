@@ -1,6 +1,9 @@
-// Package app assembles one queue node from its parts: the embedded NATS server (the bus), the Raft node, the
-// table of deployed functions, the dispatcher of async calls and the RPC API. It defines the node's settings
-// and the order in which the parts start and stop.
+// Package app assembles one queue node from its parts: the embedded NATS server (the bus), the Raft node, a
+// copy of the function table (the list of deployed functions and their replicas), the dispatcher of async
+// calls and the RPC API. It defines the node's settings and the order in which the parts start and stop.
+//
+// The queue's clients are edges, which are the reverse proxies, and scalers, which start and stop replicas.
+// The scalers elect a leader of their own, which publishes the function table.
 package app
 
 import (
@@ -81,23 +84,23 @@ type App struct {
 	busClient     *nc.Bus
 	functionTable *table.Table
 	nameResolver  *naming.Resolver   // maps function names to the names under which calls are stored
-	tableFollower *table.Follower    // copies functionTable from the leader of the scalers, which publishes it
+	tableFollower *table.Follower    // keeps functionTable equal to the leading scaler's
 	clusterClient *rpc.ClusterClient // makes RPCs to the leading scaler and the other queue nodes
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
 	apiServer     *serve.Server
 	adminServer   *serve.Server
 
-	// openedNode holds node once it is open. TLS handshakes on the bus routes read it, and they can begin
-	// earlier.
+	// openedNode is nil until node is open, and then equals it. It is for the TLS handshakes on the bus
+	// routes, which can run while New is still opening node.
 	openedNode atomic.Pointer[raftnode.Node]
 	// draining is set once shutdown has begun.
 	draining atomic.Bool
 
-	// homeNamespaceUnset wakes recordHomeNamespace. It is signaled when the function table has a Kubernetes
-	// workload while the home namespace, whose calls are stored under unqualified function names, is not yet
-	// recorded.
-	homeNamespaceUnset notify.Signal
+	// homeNamespaceNeeded wakes recordHomeNamespace when the function table has a Kubernetes workload and no
+	// home namespace is recorded yet. Calls to functions in the home namespace are stored under the
+	// function's name alone, without the namespace.
+	homeNamespaceUnset/*→homeNamespaceNeeded*/ notify.Signal
 }
 
 // secrets holds the credentials read from the secrets directory.
@@ -150,7 +153,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Dir:     c.DataDir,
 		LogKind: c.LogStore, Log: a.log,
 		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, DiskLimits: c.diskLimits(),
-		// Rejoin names the cluster that may refill this node's empty data directory.
+		// Rejoin is set for a node that has lost its data. It is the ID of the cluster to copy the data from.
 		RejoinClusterID: c.Rejoin,
 	})
 	if err != nil {
@@ -175,9 +178,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		MaxUnfinishedCalls: c.MaxUnfinished, QuotaPercent: c.SharePercent,
 		MaxIdempotencyKeys: c.MaxKeys,
 		MaxUploadBytes:     c.MaxUploadBytes, MaxStatsBytes: c.StatsBytes,
-		// Workers are clients that connect to an edge (the reverse proxy) to serve a function. These two
-		// settings limit for how long, and how many, function names are kept after their last worker has
-		// disconnected.
+		// Workers are clients that connect to an edge to serve a function. The function's name is remembered
+		// for a while after its last worker disconnects. WorkerFunctionRetention limits that time, and
+		// MaxUnusedWorkerNames the number of such names.
 		WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
 		MaxUnusedWorkerNames: c.MaxDisconnectedWorkerNames,
 		// Data limits the values and files that users store through the /data API.

@@ -16,14 +16,12 @@ import (
 // capacity.
 
 const (
-	// maxBusyDuration is how long a function may give busy responses without Retry-After to a call before they
-	// start to count as failed attempts.
+	// maxBusyDuration is how long one call may keep getting busy responses that lack a Retry-After header.
+	// After that, they count as failed attempts.
 	maxBusyDuration = time.Hour
-	// After a busy response, a call is delayed for as long as it has been postponed so far, within these
-	// bounds.
+	// These bound the delay of a call after a busy response; see backoffAfter.
 	minCallBackoff, maxCallBackoff = 100 * time.Millisecond, time.Minute
-	// A replica that gives a busy response while it handles no other async calls is skipped for as long as it
-	// has been in that condition so far, within these bounds.
+	// These bound the pause of a replica that gives a busy response although it handles no other async calls.
 	minReplicaBackoff, maxReplicaBackoff = 50 * time.Millisecond, 10 * time.Second
 	// responsesPerLimitIncrease is the number of consecutive non-busy responses that raise a throttled
 	// replica's concurrency limit by 1.
@@ -110,8 +108,9 @@ func (q *functionQueue) updateThrottle(
 		throttle = &replicaThrottle{limit: q.configuredReplicaLimit()}
 		q.throttles[replica] = throttle
 	}
-	// Estimate how many other calls the replica was handling. Calls that have finished since the attempt
-	// began were still running then. The attempt was within the limit, so there were at most limit-1 others.
+	// Estimate how many other calls the replica was handling when this attempt began: those that hold a slot
+	// now, minus this one, plus those that got a non-busy response in the meantime. The attempt was within
+	// the limit, so there were at most limit-1 others.
 	otherCalls := min(q.slotsByReplica[replica]-1+throttle.totalNonBusy-responseCountAtStart, throttle.limit-1)
 	throttle.limit = max(1, otherCalls)
 	throttle.consecutiveNonBusy = 0
@@ -141,6 +140,7 @@ func (q *functionQueue) nonBusyResponseCount(replica string) int {
 
 // configuredReplicaLimit returns the concurrency limit of a replica that is not throttled.
 func (q *functionQueue) configuredReplicaLimit() int {
+	// Spec, the function's settings, is nil if the function is not deployed.
 	if q.Spec == nil {
 		return 1
 	}

@@ -19,7 +19,8 @@ type Function struct {
 	// WorkerSessions maps each replica that is a worker (one that connects to an edge to receive calls) to
 	// the session ID of that edge.
 	WorkerSessions map[string]uint64
-	// TableName is the name that edges and scalers use. If it is empty, they use Name.
+	// TableName is the function's name in the function table, which edges and scalers use. It can differ from
+	// Name in whether it includes the namespace. Empty means the same as Name.
 	TableName string
 	// Workload is name.namespace of a Kubernetes workload, or empty.
 	Workload string
@@ -41,11 +42,12 @@ type delayedCall struct {
 	queuedCall
 }
 
-// functionQueue is the leader's state for one function: its queued calls and its concurrency slots.
+// functionQueue is the Raft leader's state for one function: its queued calls and its concurrency slots. The
+// assigner, the leader's scheduler, starts calls from it.
 type functionQueue struct {
 	Function
 
-	dueCalls     priority.Heap[queuedCall]  // Queued, or Delayed and now due; FIFO by seq
+	dueCalls     priority.Heap[queuedCall]  // ready to start (Queued, or Delayed until a past time); FIFO by seq
 	delayedCalls priority.Heap[delayedCall] // Delayed and not yet due, by due time
 	// cancelledSeqs holds the sequence numbers of calls that were cancelled or otherwise finished, but are
 	// still in one of the heaps. They are removed lazily.
@@ -63,7 +65,7 @@ type functionQueue struct {
 	countsChanged         bool      // counts have changed since they were last reported to the scalers
 	timerAt               time.Time // when a timer makes the assigner check this queue again, or zero
 	missingSince          time.Time // when the function left the function table; zero while it is present
-	deadLettersRequeuedAt time.Time // when dead letters were last requeued under this leader, or zero
+	deadLettersRequeuedAt time.Time // when permanently failed calls were last requeued by this leader, or zero
 }
 
 // callCounts holds the number of unfinished calls in each state.
@@ -245,6 +247,8 @@ func (q *functionQueue) nextDueTime() (dueAtMs int64, ok bool) {
 	for q.delayedCalls.Len() > 0 && q.consumeCancelled(q.delayedCalls.Top().seq) {
 		q.delayedCalls.Pop()
 	}
+	// counts.delayed includes the Delayed calls that have moved to dueCalls, so a shorter heap means that one
+	// is due.
 	if uint64(q.delayedCalls.Len()) < q.counts.delayed || q.delayedCalls.Len() == 0 {
 		return 0, true
 	}

@@ -69,8 +69,9 @@ func (d *Dispatcher) Deliver(
 		abort()
 	})
 	unsent, err := d.writeLoop(ctx, a, s, stream, send)
-	// withAssigner runs the function with d.mu held, unless the leadership to which a belongs has ended.
-	// wakeProposer then wakes the goroutine that proposes the assigner's decisions to Raft.
+	// withAssigner runs the function with d.mu held, unless this node has lost the leadership for which the
+	// assigner was created. wakeProposer then wakes the goroutine that proposes the assigner's decisions to
+	// Raft.
 	d.withAssigner(a, func(now time.Time) { a.detachStream(s, stream, unsent, now) })
 	d.wakeProposer.Send()
 	if err == nil {
@@ -122,6 +123,7 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 	var stream *edgeStream
 	d.withAssigner(a, func(now time.Time) {
 		s = a.sessions[id]
+		// isExpiring means that the session has timed out, but its end is not committed yet.
 		if s != nil && !s.isExpiring && !d.draining {
 			stream = a.attachStream(s, hello, d.config.NodeName, now)
 		}
@@ -243,8 +245,9 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	if att.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it
 		firstFrame = payload
 		grant.Payload, grant.BodySize, grant.BodySum = payload, att.Body.Size, att.Body.Checksum
-		// An older edge that does not support uploaded bodies waits for Size bytes, and so never calls the
-		// function without the body.
+		// Size counts the body although the body is not sent here. An older edge, which does not know
+		// uploaded bodies, then keeps waiting for the missing bytes instead of calling the function without
+		// them.
 		grant.Size += att.Body.Size
 	}
 	err = send(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: grant}})

@@ -2,8 +2,9 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// scalerState holds what the queue stores on behalf of the scalers: each function's last activity and replica
-// override. It also holds the installation ID.
+// scalerState holds what the queue stores on behalf of the scalers, which start and stop replicas: when each
+// function was last active, and its override, a replica count set by an operator. It also holds the ID of
+// this SlimFaas installation.
 type scalerState struct {
 	installationID string
 	// lastActivityMs (in Unix milliseconds) and overrides are keyed by function name.
@@ -11,8 +12,8 @@ type scalerState struct {
 	overrides      map[string]Override
 }
 
-// applyScalerCommand applies c if it changes scalerState or sets the machine's clock back. handled is false
-// for all other commands.
+// applyScalerCommand applies c if it is a command for scalerState, or RewindClock, which sets the state
+// machine's replicated time back. handled is false for all other commands.
 func applyScalerCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.RecordActivity:
@@ -28,8 +29,8 @@ func applyScalerCommand(a *applier, c raftcmd.Command) (r Result, handled bool) 
 	}
 }
 
-// loadScalerRecord restores one stored record, o, into m. handled is false if the record is not metadata, an
-// activity time or an override.
+// loadScalerRecord restores into m the stored record whose bucket, key and value are in o. handled is false
+// if the record is not metadata, an activity time or an override.
 func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
 	case BucketMeta:
@@ -39,8 +40,8 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 		}
 		return true, m.decodeMetadata(o.Value)
 	case BucketActivity:
-		// internFunction creates the function's state if necessary, so that the map shares its copy of the
-		// name.
+		// internFunction returns the function's state, creating it if necessary. Using its name as the key
+		// avoids a second copy of the string.
 		m.lastActivityMs[m.internFunction(string(o.Key)).name], err = decodeTime(o.Value)
 		return true, err
 	case BucketOverride:

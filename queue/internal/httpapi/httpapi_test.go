@@ -48,6 +48,7 @@ func TestServeStatusAndBody(t *testing.T) {
 		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Leave id out"},
 	} {
 		got, err := serveRequest(c.target, c.isOperator)
+		// Errors, and only errors, have the content type application/problem+json.
 		if err != nil || got.GetStatus() != c.wantStatus || !strings.Contains(string(got.GetBody()), c.wantBody) ||
 			strings.Contains(got.GetHeader()["Content-Type"], "problem") != (c.wantStatus != 200) {
 			t.Errorf("%+v: %v, %v", c, got, err)
@@ -61,8 +62,9 @@ func TestServeStatusAndBody(t *testing.T) {
 
 func TestSavingsAddUp(t *testing.T) {
 	const weekMs = 7 * 86400_000
-	// newSummary describes a function that was created createdAfterMs into the second week, and ran the given
-	// number of replicas while it was awake. Its baseline is two replicas that never sleep.
+	// The query below covers the week from weekMs to 2*weekMs. newSummary describes a function that was
+	// created createdAfterMs into that week, and ran the given number of replicas while it was awake. Savings
+	// are measured against running ReplicasAtStart replicas, here two, all the time.
 	newSummary := func(
 		name, namespace string, createdAfterMs, awakeMs, replicas int64, usage *wire.StatsUse,
 	) statsfsm.SleepSummary {

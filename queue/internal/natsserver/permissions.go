@@ -23,8 +23,8 @@ const (
 // Roles lists all roles in a fixed order.
 var Roles = []Role{RoleEdge, RoleQueue, RoleScaler}
 
-// Inbox returns the wildcard subject on which the role receives replies. Our NATS clients (package shared/nc)
-// use the same prefix.
+// Inbox returns the wildcard subject on which the role receives replies. It must match the inbox prefix that
+// the clients in package shared/nc set.
 func (r Role) Inbox() string { return "_INBOX." + string(r) + ".>" }
 
 // subjectRule lists the roles that may publish and subscribe to a subject.
@@ -37,8 +37,9 @@ type subjectRule struct {
 // subjectRules lists all allowed traffic on the bus; the server denies everything else. Each rule gives the
 // subject, its publishers and its subscribers. Package wire documents the subjects.
 //
-// Some subjects carry requests. Replies go to the inbox of the requesting role, so each replying role may
-// publish there. Inboxes are allowed per role, because those of individual clients have random names.
+// Some subjects carry requests. A reply goes to the requesting client's inbox, a subject with a random name
+// under its role's Inbox. The name is not known in advance, so a replying role may publish to all inboxes of
+// the requesting role.
 var subjectRules = []subjectRule{
 	{wire.SubjectWake, []Role{RoleEdge}, []Role{RoleScaler}},
 	{wire.SubjectReplicaHint, []Role{RoleScaler}, []Role{RoleEdge, RoleScaler}},

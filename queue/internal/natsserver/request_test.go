@@ -15,10 +15,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// When an edge must deliver an event to many replicas, it asks other edges to each make some of the
-// deliveries (wire.SubjectEventShare). It then has an open request to every such edge, and it may handle
-// several events at once. The server silently rejects subscriptions beyond maxSubscriptions per client, so
-// the requests must not need a subscription each.
+// An edge (a reverse proxy process) that must deliver an event to many replicas asks other edges to share the
+// work (wire.SubjectEventShare). It then has an open request to each of them, for every event in progress.
+// The NATS server silently rejects a client's subscriptions beyond maxSubscriptions, so the requests must not
+// need a subscription each.
 func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	t.Parallel()
 	const requestCount = 100

@@ -40,8 +40,8 @@ type Config struct {
 	// detect skew. The default is time.Now.
 	Clock func() time.Time
 
-	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. A snapshot copies
-	// nothing: it flushes the state and compacts the log.
+	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. The state is already
+	// in an on-disk database, the state store, so a snapshot only flushes that store and compacts the log.
 	SnapshotBytes int64
 	// SnapshotEntries is the number of entries that triggers a snapshot, however small they are. The default
 	// is 32,768.
@@ -49,9 +49,10 @@ type Config struct {
 	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
 	// up from the log. The default is 64 MiB.
 	TrailingBytes int64
-	// MaxPayloadLogBytes limits how much extra log is kept so that the payloads of unfinished calls can be
-	// read from it instead of being copied to the state store. At most four times the size of those payloads
-	// is kept. The default is 2 GiB or a quarter of the disk, whichever is less.
+	// MaxPayloadLogBytes limits how much log is kept because it holds the payloads of unfinished calls, which
+	// must be copied to the state store before their entries are removed. Within this limit, the log kept for
+	// them is TrailingBytes or four times their total size, whichever is more. The default is 2 GiB or a
+	// quarter of the disk, whichever is less.
 	MaxPayloadLogBytes int64
 
 	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
@@ -140,7 +141,7 @@ func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc.MaxAppendEntries = transport.MaxAppendEntries
 	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
 	rc.TrailingLogs = uint64(maxTrailingEntries)
-	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later
+	rc.NoSnapshotRestoreOnStart = true // the state store on disk already includes the latest snapshot
 	rc.Logger = logger
 	rc.NoLegacyTelemetry = true
 	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal (ADR 11)

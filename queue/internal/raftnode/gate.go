@@ -21,10 +21,11 @@ type admissionGate struct {
 	// leaderProgress is the leader's latest term and commit index. It is only recorded while the leader fills
 	// this node's empty data directory.
 	leaderProgress atomic.Pointer[admission.Progress]
-	// rejectedLeader is the last leader whose messages were rejected because this node is not admitted to its
-	// cluster. On a single-node cluster, it may also be the last member of another cluster that requested
-	// this node's status.
-	rejectedLeader atomic.Pointer[Member]
+	// nodeToQuery is the latest node seen that may belong to a cluster to which this node is not admitted,
+	// and whose status must therefore be queried. Usually it is a leader whose messages were rejected. If
+	// this node is its cluster's only member, it can also be a node of another cluster that requested this
+	// node's status.
+	rejectedLeader/*→nodeToQuery*/ atomic.Pointer[Member]
 }
 
 // HandleStatusRequest implements transport.Gate. Nodes exchange status reports in pre-vote requests for term
@@ -35,6 +36,7 @@ func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *ra
 
 // IsMember implements transport.Gate.
 func (g *admissionGate) IsMember(id raft.ServerID) bool {
+	// A node's suffrage is its role in the Raft membership: voter, non-voter or none.
 	return g.node.addresses.suffrageOf(string(id)) != admission.NotMember
 }
 
@@ -69,7 +71,8 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 			errors.Is(err, admission.ErrLeaderClusterUnknown):
 			g.recordRejectedLeader(req)
 		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.NewlyAdded):
-			// Heartbeats carry no commit index, so they are not recorded.
+			// In these two states the leader is filling this node's empty directory. Heartbeats have a commit
+			// index of 0, so they are not recorded.
 			g.leaderProgress.Store(&admission.Progress{Term: req.Term, CommitIndex: req.LeaderCommitIndex})
 		}
 	}

@@ -19,9 +19,11 @@ type RecoveryResult struct {
 }
 
 // Recover turns a stopped node into the only member of its cluster. Entries that only other nodes had are
-// lost, and uncommitted entries in this node's log become committed. The addresses in self, if set, replace
-// those in the log; self.Name is used if the identity file, which names the directory's node and cluster, is
-// lost. A corrupt directory is rejected before anything is changed.
+// lost, and uncommitted entries in this node's log become committed. A corrupt directory is rejected before
+// anything is changed.
+//
+// self describes the node as it is configured now. Its addresses, if set, replace those in the log. Its name
+// is used if the directory has lost its identity file, which names its node and cluster.
 func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult, err error) {
 	dataDir, err := openOffline(dir, log)
 	if err != nil {
@@ -61,8 +63,8 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	}
 	identity := disk.Identity{NodeName: survivor.Name}
 	applier.readMachine(func(m *fsm.Machine) {
-		// Future sequence numbers must exceed the floor. Clients see them as ETags, so those that the lost
-		// entries may have issued must not be issued again.
+		// The lost entries may have issued sequence numbers, which clients see as ETags and which must not be
+		// reused. New numbers therefore start above SequenceFloor, which is chosen to exceed those.
 		identity.ClusterID, identity.SequenceFloor = m.InstallationID(), chooseSequenceFloor(m.Sequence(), time.Now())
 	})
 	if err := resetIdentity(dir, dataDir.checksummedLog, identity); err != nil {

@@ -12,8 +12,9 @@ import (
 )
 
 // PrepareRejoin discards the contents of a data directory, so that the leader sends the node a full copy of
-// the data at its next start. clusterID is the installation ID given by the operator; it must match the
-// directory's identity file, if that is readable. The node must not be running.
+// the data at its next start. The node must not be running. clusterID is the cluster's unique ID, which
+// operators know as the installation ID. It and nodeName must match the directory's identity file, which
+// records its owner, if that file is readable.
 func PrepareRejoin(dir, nodeName, clusterID string) error {
 	if clusterID == "" {
 		return errors.New("giving up a data directory: the installation id of the cluster is needed")
@@ -40,9 +41,11 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 			return fmt.Errorf("%s is in use by a running node: stop it first: %w", logPath, lockErr)
 		}
 	}
-	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
-	// its log. SnapshotFile holds the metadata of the latest snapshot, and the ".new" file is an unfinished
-	// write of it. Earlier releases had a "snapshots" directory.
+	// The identity file is replaced last, so that after an interrupted removal the node refuses to start: the
+	// old identity expects a log.
+	//
+	// SnapshotFile holds the metadata of the latest snapshot, and the ".new" file is an unfinished write of
+	// it. Earlier releases had a "snapshots" directory. peersFile holds what this node knows of the others.
 	for _, name := range []string{
 		logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots",
 		stateDir, peersFile,

@@ -1,9 +1,9 @@
-// Package data implements the pluggable state machine (see fsm.Kind) that stores key-value data: values and
-// counters (together called sets, as in the HTTP API), hashsets and files.
+// Package data implements the pluggable state machine (see fsm.Kind) that stores key-value data: single
+// values and counters (which the HTTP API calls sets, although they are not collections), hashsets and files.
 //
-// Keys, expiry times and sizes are kept in memory, and contents are kept in the store. Values that look like
-// numbers are also kept in memory, because a counter must be read while a command is applied. Each command
-// carries the leader's time, which determines whether an item has expired.
+// Keys, expiry times and sizes are kept in memory, and contents in the node's on-disk store. Applying a
+// command cannot read the store, so values that look like numbers, which may be incremented as counters, are
+// also kept in memory. Each command carries the leader's time, which determines whether an item has expired.
 package data
 
 import (
@@ -87,6 +87,7 @@ func (s *State) Load(_, value []byte) error {
 	if len(value) == 0 || value[0] == 0 || table(value[0]) >= numTables {
 		return errMalformedRecord
 	}
+	// A stored value is the table's number followed by a record, the encoding of an Item.
 	t, r := table(value[0]), record(value[1:])
 	item, ok := r.decodeItem()
 	if !ok || s.indexes[t].get(item.Key) != nil {
@@ -138,8 +139,8 @@ func (a applier) removeItemRecord(t table, item *Item) {
 }
 
 // dropItem removes an item and its content, which is stored under the sequence number item.Seq, either whole
-// (a payload) or in parts. The parts of a file are moved to tableDeletedFiles instead, and stay there until
-// the leader frees them, because a download may still be in progress.
+// (a payload) or in parts. A file's parts are not removed yet, because a download may still be reading them.
+// They are listed in tableDeletedFiles until the leader frees them.
 func (a applier) dropItem(t table, item *Item) {
 	a.removeItemRecord(t, item)
 	switch {

@@ -3,9 +3,12 @@
 // finished.
 //
 // A run takes one of its job's concurrency slots when it becomes active, before any process is started, and
-// releases the slot when its end is in the log. Runs that are starting, retrying or stopping are therefore
-// counted across leader changes. The leading scaler decides which runs may begin. Its commands carry its
-// epoch, a fencing token, and are rejected if a higher epoch has been seen.
+// releases the slot when its end is in the Raft log. A run that is starting, retrying or stopping therefore
+// keeps its slot when a leader changes.
+//
+// Runs are executed by scalers, separate processes that elect a leader of their own. That leader decides
+// which runs may begin. Its commands carry its epoch, a number that grows with each new leader, and are
+// rejected if a higher epoch has been seen.
 //
 // A schedule remembers the last due time for which it fired. That time is stored atomically with the run, so
 // no due time gets two runs, even across leader changes.
@@ -198,8 +201,8 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	return fsm.Result{ID: id}
 }
 
-// maxRunsPerEntry is the number of run positions reserved for each log entry. It covers the maximum number of
-// commands in an entry.
+// maxRunsPerEntry is the number of run positions reserved for each log entry. It must be at least the maximum
+// number of commands in an entry, because each command can submit a run.
 const maxRunsPerEntry = 1 << 12
 
 // nextRunPosition returns the position of a new run. It depends only on the log entry, so a node that has

@@ -42,8 +42,9 @@ func putWithKeyChange(key byte, callerKind wire.CallerKind, replacedID []byte, i
 	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: schedules}}}
 }
 
-// configureChange returns a change that sets the schedules that come from the job configuration. epoch is the
-// leadership term of the scaler that sends it.
+// configureChange returns a change that replaces the schedules defined in the job configuration with those
+// numbered ids. It leaves alone the schedules added through the API. epoch is the leadership term of the
+// scaler (the process that runs jobs) that sends it.
 func configureChange(epoch uint64, ids ...int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}},
@@ -122,6 +123,7 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 		}
 		return strings.Join(formatted, " ")
 	}
+	// A new schedule's last due time is the time of its creation.
 	fx.apply(putChange(9))
 	fx.apply(configureChange(1, 1, 2))
 	fx.apply(fireChange(2, 20, 1, 1e12+60, 0))
@@ -172,7 +174,7 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 	for _, step := range []struct {
 		name   string
 		change *wire.JobChange
-		want   string // each schedule as ID@last due time, followed by O if its caller is external
+		want   string // each schedule as number@ms from now to its last due time, plus O if its caller is external
 	}{
 		{"first schedule of a key", putWithKeyChange(1, internal, nil, 1), "1@0"},
 		{"another key", putWithKeyChange(2, internal, nil, 2), "1@0 2@100"},

@@ -52,7 +52,8 @@ func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableS
 				CallSeconds: float64(sums.CallSeconds), WakeSeconds: float64(sums.WakeSeconds),
 			})
 		}
-		// Watched holds the intervals during which the function existed.
+		// Watched holds the intervals during which the function existed. If the first one begins before the
+		// end of the earliest step with data, its start is the more exact time.
 		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliestDataMs+r.StepMs() {
 			earliestDataMs = f.Watched[0].GetFrom()
 		}
@@ -61,6 +62,7 @@ func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableS
 			int64(f.GetLevel().GetReplicas()); sinceMs < windowEndMs {
 			i := (sinceMs - firstStepMs) / r.StepMs()
 			replicaDeltas[i] += replicaCount
+			// The loop below counts step i from its start, so subtract the part before sinceMs.
 			steps[i].ReplicaMs -= replicaCount * (sinceMs % r.StepMs())
 		}
 	}
@@ -115,9 +117,9 @@ func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []Sle
 	return summaries
 }
 
-// observedWindow returns the part of a range for which replica counts are known: from the retention cutoff
-// (KeptFrom) until now. The leading scaler reports the counts, so if its term as leader has ended, the window
-// ends there.
+// observedWindow returns the part of a range for which replica counts are known. It starts no earlier than
+// KeptFrom, before which data has been deleted. It ends at now, or earlier if the scaler that reports the
+// counts has stopped leading (Term.To, which is 0 while it leads).
 func (s *State) observedWindow(r Range, now int64) (startMs, endMs int64) {
 	return max(r.StartMs(now), s.meta.KeptFrom[r]), min(now, cmp.Or(s.meta.GetTerm().GetTo(), now))
 }

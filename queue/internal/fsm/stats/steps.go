@@ -107,5 +107,5 @@ func (s *State) addToStep(f *function, r Range, atMs int64, sums step) {
 		s.pageCount++
 	}
 	f.pages[r][i].steps[atMs/r.StepMs()%stepsPerPage].add(sums)
-	s.dirty[f.pageKey(r, pageNumber)] = true // the current command must store this page
+	s.dirty[f.pageKey(r, pageNumber)] = true // marks the page to be written to disk with the command being applied
 }

@@ -38,16 +38,19 @@ type File interface {
 	Get(key []byte) ([]byte, error)
 }
 
-// ChecksummedLog adds three protections to the on-disk log (ADR 15): it checksums every entry and value and
-// verifies them on each read, it tracks how long writes take, and it retries writes that must not fail.
+// ChecksummedLog adds three protections to the on-disk log (ADR 15): it checksums every log entry and stable
+// store value and verifies them on each read, it tracks how long writes take, and it retries writes that must
+// not fail.
 //
 // An entry's checksum is appended to its Extensions, on disk only, so it never leaves this node. A value's
 // checksum follows the value.
 //
 // Raft copes with an append that fails on a full disk. But it panics if it cannot save its term, and the
-// append after a truncation must not fail either. For these writes the ballast, a file that only reserves
-// disk space, is deleted if necessary. After any other write error the disk's contents are unknown, yet Raft
-// would carry on. The node must therefore stop, and its next start checks the disk.
+// append after a truncation must not fail either (see tailTruncated). For these writes the ballast, a file
+// that only reserves disk space, is deleted if necessary.
+//
+// After a write error other than a full disk, the disk's contents are unknown, yet Raft would carry on. The
+// node must therefore stop, and its next start checks the disk.
 type ChecksummedLog struct {
 	file       File
 	disk       *disk.Disk // nil in offline use, where there is no ballast to release
@@ -57,8 +60,9 @@ type ChecksummedLog struct {
 	// BeforeCompact, if not nil, is called before the entries up to last are removed from the front of the
 	// log. It returns the index up to which they may actually be removed.
 	BeforeCompact func(last uint64) (uint64, error)
-	// tailTruncated is set when the end of the log has been removed. Raft's cached last entry is then wrong
-	// until the next append succeeds.
+	// tailTruncated is set from the removal of entries at the end of the log until the next successful
+	// append. In between, Raft still remembers a removed entry as its last one, so it must not carry on if
+	// that append fails.
 	tailTruncated atomic.Bool
 }
 
@@ -88,7 +92,8 @@ func (c *ChecksummedLog) writeWithBallast(slot int, write func() error) error {
 	return c.checkWriteError(c.writeWatch.Slot(slot).TrackWrite(func() error { return c.disk.WriteUsingBallast(write) }))
 }
 
-// checkWriteError stops the node if a write failed for any reason other than a full disk. It returns err.
+// checkWriteError stops the node if a write failed, unless the disk was merely full and the log is still
+// usable, which wal.ErrFailed rules out. It returns err.
 func (c *ChecksummedLog) checkWriteError(err error) error {
 	if err != nil && (!disk.IsFull(err) || errors.Is(err, wal.ErrFailed)) {
 		c.failNode(fmt.Errorf("writing the raft log: %w", err))

@@ -16,7 +16,8 @@ type Confirmations struct {
 	changed chan struct{} // closed at the next confirmation; nil if there are no waiters
 }
 
-// confirmation records that a node was still in term when it responded to a request sent at the given time.
+// confirmation records that a node responded to a request sent at sentAt, and that its Raft term then equaled
+// the request's, so it knew of no newer leader.
 type confirmation struct {
 	term   uint64
 	sentAt time.Time // on this node's monotonic clock
