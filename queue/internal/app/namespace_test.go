@@ -13,9 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// kubeQueue is a queue whose function table comes from Kubernetes, with one edge. SlimFaas runs in the
-// namespace "own". A function is named like its workload ("api") while the scaler watches a single namespace,
-// and name.namespace ("api.x") otherwise.
+// kubeQueue is a queue cluster with one fake edge (the proxy that submits and delivers calls). Its function
+// table lists Kubernetes workloads, as published by the scaler (the component that scales them). SlimFaas
+// runs in the namespace "own". A function is named like its workload ("api") while the scaler watches a
+// single namespace, and name.namespace ("api.x") otherwise.
 type kubeQueue struct {
 	*cluster
 	leader *testNode
@@ -40,14 +41,14 @@ func (k *kubeQueue) connectEdge() {
 }
 
 // publishTable publishes the function table of a new scaler that watches the given comma-separated
-// namespaces. Workloads are given as name.namespace. They all have a replica with the same name, as
-// StatefulSets do.
+// namespaces, or all for "*". Workloads are given as name.namespace. Unless scaledToZero is set, each has one
+// replica named "api-0", since StatefulSets in different namespaces can have the same pod names.
 func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	k.t.Helper()
 	k.scalerEpoch++
 	watched := strings.Split(namespaces, ",")
 	spec := function.Default()
-	// No delays means no retries.
+	// Set an empty list of retry delays, which turns retries off.
 	withRetryDelays()(&spec)
 	var records []*wire.FunctionRecord
 	for _, workload := range workloads {
@@ -71,8 +72,8 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 			r.functionTable.MarkSynced()
 		}
 	}
-	// The home namespace is the one whose calls are stored under unqualified names. The leader records it
-	// once, when it first sees a workload.
+	// The queue stores the calls of one namespace, the home namespace, under short names ("api" instead of
+	// "api.x"). The Raft leader chooses it once, when it first sees a workload.
 	k.eventually("the home namespace", k.leader.nameResolver.HasHomeNamespace)
 }
 
@@ -120,7 +121,8 @@ func (k *kubeQueue) expectFunctionsWithCalls(functions, unwatched string) {
 	}
 }
 
-// expectOnlyCall checks that a function has exactly this unfinished call, and that a lookup names the function.
+// expectOnlyCall checks that id is the only unfinished call of the function name, and that looking the call
+// up by its ID returns the same function name.
 func (k *kubeQueue) expectOnlyCall(name string, id []byte) {
 	k.t.Helper()
 	list, err := k.client.ListCalls(k.t.Context(), connect.NewRequest(&wire.ListCallsRequest{Function: name}))
@@ -156,7 +158,7 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 			// (202), and one that stays queued.
 			deadID := k.submitWorkloadCall(change.oldName, "api.x")
 			k.expectDelivery(deadID, change.oldName, "api.x", 404)
-			callbackID := k.submitWorkloadCall(change.oldName, "") // from an edge of an older release
+			callbackID := k.submitWorkloadCall(change.oldName, "") // older edges send no workload
 			k.expectDelivery(callbackID, change.oldName, "api.x", 202)
 			k.scaledToZero = true
 			watchNamespaces(change.before)
@@ -268,6 +270,7 @@ func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	k.publishTable("x", "api.x")
 	unwatchedID := k.submitWorkloadCall("api", "api.x")
 	k.publishTable("y")
+	// Dead-lettering an orphan counts as one attempt, although nothing is delivered.
 	k.waitForFinalState(k.client, k.submitWorkloadCall("removed", "removed.y"), stateDead, 1)
 	if call := k.getCall(k.client, unwatchedID, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
 		t.Fatalf("call of the unwatched namespace: %v", call)
@@ -276,8 +279,9 @@ func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	k.waitForFinalState(k.client, unwatchedID, stateDead, 1)
 }
 
-// A worker is a client that connects to an edge and registers as a function. It cannot take a workload's
-// name, nor the unqualified name of a workload in the home namespace (x) or in SlimFaas's own namespace.
+// A worker is a client that connects to an edge and registers as a function. It is refused if it asks for a
+// workload's function name ("blog.y"), or for the short name ("api", "shop") of a workload in the home
+// namespace (x) or in SlimFaas's own namespace.
 func TestWorkerCannotTakeShortName(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
@@ -288,14 +292,16 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(),
 			connect.WithInterceptors(bearerToken(k.tokens[role])))
 	}
-	// Open the session of an edge that supports workers, which it signals by a suffix on its incarnation.
+	// Open the session of an edge that supports workers, which it signals by a suffix on its incarnation. The
+	// result's Index is the session's ID.
 	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 		Name: "edge-0", Incarnation: "b" + wire.WorkerSupportSuffix, Kind: wire.SessionKind_SESSION_KIND_EDGE,
 	}}})[0].GetIndex()
 	for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {
 		var result *wire.ChangeWorkersResponse
 		k.eventually("a verdict", func() bool {
-			// Poll as a scaler would, which tells the queue that a scaler is following the workers.
+			// Poll as a scaler would, so that the queue knows that there is a scaler that will learn of new
+			// workers.
 			_, _ = clientAs("scaler").WatchWorkers(t.Context(), connect.NewRequest(&wire.WatchWorkersRequest{Namespace: "own"}))
 			response, err := clientAs("edge").ChangeWorkers(t.Context(), connect.NewRequest(&wire.ChangeWorkersRequest{
 				Session: session,

@@ -19,9 +19,9 @@ import (
 // maxListEntries limits the entries in one response.
 const maxListEntries = 10_000
 
-// serveList responds with the IDs of the items in one table (sets, hashsets or files) and their expiry times.
-// Pages are ordered by ID. SlimFaas for .NET has no pages and orders values by expiry, so a list requested
-// without parameters is sorted that way.
+// serveList responds with the IDs of the items in one table (sets, hashsets or files) and their expiry times,
+// ordered by ID. The exception is a request for sets or hashsets without prefix, after or limit: its response
+// is sorted by expiry time, for compatibility with SlimFaas for .NET, which has no paging.
 func (r *dataRequest) serveList(ctx context.Context) error {
 	limit := maxListEntries
 	if text := r.query["limit"]; text != "" {

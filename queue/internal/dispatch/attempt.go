@@ -11,31 +11,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// attempt is an attempt in progress. Either an edge (a proxy process) is delivering the call, having received
-// a grant (the permission to make this attempt), or the call awaits a callback. The queue's leader normally
-// sends grants on a long-lived RPC stream that each edge keeps open.
+// attempt is the Raft leader's record of one delivery of a call to a replica of its function. Either an edge
+// (a proxy process) is delivering the call, having received a grant (the permission to make this attempt), or
+// the replica has responded with 202 and will report the result in a callback. The leader normally sends
+// grants on a long-lived RPC stream that each edge keeps open.
 //
 // A replica is "busy" when it responds with a status, such as 429, that asks for the call to come back later.
 type attempt struct {
 	fsm.Call
 	functionQueue *functionQueue
-	session       *session // nil while awaiting a callback, or if the session was not live
+	session       *session // the delivering edge's; nil if it has ended, or while awaiting a callback
 	// spec holds the function's settings at the time of the attempt. It is nil if the leader loaded the
 	// attempt before it knew the function.
 	spec             *function.Specification
-	timeoutStartedAt time.Time // start of the timeout: the last state change, leader change or send
+	timeoutStartedAt time.Time // reset when the state or the leader changes, and when the grant is sent
 	deadline         time.Time
 
-	isDirectGrant        bool // the grant is sent in the response to the call's submission, not on the stream
+	isDirectGrant        bool // the edge that enqueued the call gets the grant in that RPC's response
 	grantSendStarted     bool // the stream's writer has begun to send the grant
 	grantSent            bool // the edge has received the grant, or may have
 	responseCountAtStart int  // non-busy responses that the replica had given when the attempt began
-	timesMissingFromEdge int  // how many of the edge's consecutive lists of its grants lacked this one
+	timesMissingFromEdge int  // times in a row that the edge listed its grants and omitted this one
 	holdsSlot            bool // the attempt holds one of the function's concurrency slots
 	countsAsLoad         bool // the attempt is counted in session.load
 	resultUnacked        bool // the edge has reported a result and awaits the acknowledgement
-	// finishCommand is the decided outcome, which is about to be or is being proposed. It is nil while
-	// undecided.
+	// finishCommand is the Raft command that ends the attempt. It is set as soon as the outcome is known,
+	// before it is proposed, and is nil until then.
 	finishCommand *raftcmd.Finish
 }
 
@@ -51,7 +52,8 @@ type pendingGrant struct {
 	isDirectGrant bool // proposed together with the call's Accept command, so its sequence number is not known yet
 }
 
-// session is the leader's view of the session of an edge or a scaler.
+// session is the leader's view of a lease that an edge or a scaler (the process that scales functions) keeps
+// alive with heartbeats.
 type session struct {
 	fsm.Session
 	lastSeenAt time.Time
@@ -59,7 +61,7 @@ type session struct {
 
 	// The remaining fields are used only for edges.
 	capacity            uint32 // maximum load, as announced by the edge
-	load                int    // pending grants and attempts whose outcome is not yet decided
+	load                int    // number of pending grants, plus attempts that have no finishCommand yet
 	attempts            map[raftcmd.ID]*attempt
 	attemptsHash        uint64      // sum of the grantHash of all attempts; the edge's heartbeats carry the same sum
 	missingAttemptCount int         // number of attempts with timesMissingFromEdge > 0

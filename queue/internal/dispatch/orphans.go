@@ -11,15 +11,17 @@ import (
 // is a call whose function is no longer in the function table.
 const maxOrphansPerRound = 2048
 
-// isLongDeleted reports whether the queue's function has been missing from the function table for at least
-// OrphanedCallTimeout. q.Spec is nil while the function is missing.
+// isLongDeleted reports whether q's function has been missing from the function table for at least
+// OrphanedCallTimeout. q.Spec is nil while the function is missing. No function counts as deleted before the
+// table has been received in full (tableSynced).
 func (a *assigner) isLongDeleted(q *functionQueue, now time.Time) bool {
 	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() &&
 		now.Sub(q.missingSince) >= a.limits.OrphanedCallTimeout
 }
 
-// postponeOrphans restarts the orphan timeout of functions whose Kubernetes namespace no scaler watches. Such
-// functions are absent from the function table, but may still exist.
+// postponeOrphans restarts the orphan timeout of functions whose Kubernetes namespace no scaler watches. The
+// scalers build the function table, so such functions are absent from it, but may still exist. storedName is
+// the function's name in the replicated state.
 func (a *assigner) postponeOrphans(isNamespaceUnwatched func(storedName string) bool, now time.Time) {
 	for name, q := range a.queues {
 		if q.Spec == nil && isNamespaceUnwatched(name) {
@@ -28,7 +30,8 @@ func (a *assigner) postponeOrphans(isNamespaceUnwatched func(storedName string) 
 	}
 }
 
-// findOrphans returns up to maxOrphansPerRound due calls of long-deleted functions.
+// findOrphans returns up to maxOrphansPerRound calls of long-deleted functions. It considers only calls that
+// are ready for delivery (dueCalls), not those that are delayed until later.
 func (a *assigner) findOrphans(now time.Time) []queuedCall {
 	var orphans []queuedCall
 	for _, q := range a.queues {
@@ -43,10 +46,13 @@ func (a *assigner) findOrphans(now time.Time) []queuedCall {
 	return orphans
 }
 
-// expireOrphans turns the calls in expiredIDs, which are orphans at least OrphanedCallTimeout old, into dead
-// letters. It does so by starting an attempt (a grant) that is never sent to an edge, and that finishOrphan
-// fails as soon as it is committed. A grant needs a live session of an edge or a scaler as its owner, and any
-// will do. If there is none, nothing happens, since the calls could not have been delivered either.
+// expireOrphans turns the calls in expiredIDs into dead letters. These are the results of findOrphans that
+// were enqueued at least OrphanedCallTimeout ago.
+//
+// For each, it proposes a grant (the command that starts a delivery attempt) that is never sent to an edge.
+// Once the grant is committed, finishOrphan fails the attempt. A grant needs a live session of an edge or a
+// scaler as its owner, and any will do. If there is none, nothing happens, since the calls could not have
+// been delivered either.
 func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) {
 	var ownerSession *session
 	for _, s := range a.sessions {
@@ -72,8 +78,9 @@ func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) 
 				unexpiredCalls = append(unexpiredCalls, call)
 			default:
 				grant := &pendingGrant{queuedCall: call, functionQueue: q, session: ownerSession, isOrphan: true}
-				// Like any grant, it takes a concurrency slot and counts towards the session's load (its
-				// undecided attempts). finishOrphan releases both.
+				// Like any grant, it takes a concurrency slot (with an empty replica name) and counts in
+				// load, the number of the session's attempts whose outcome is not known yet. finishOrphan
+				// releases both.
 				q.acquireSlot(grant.replica)
 				ownerSession.load++
 				a.pendingGrants[call.id] = grant

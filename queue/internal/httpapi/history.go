@@ -19,8 +19,9 @@ type statsQuery struct {
 	nowUnixMs int64
 }
 
-// readStats parses the request into a statsQuery, and calls read with the current statistics. defaultRange
-// applies if the request has no range parameter.
+// readStats builds a statsQuery from the request's function name and range parameter, and calls read with the
+// current statistics. defaultRange applies if the parameter is absent. If readStats returns an error, the
+// caller must discard whatever read has collected.
 func (r request) readStats(
 	ctx context.Context, defaultRange statsfsm.Range, read func(*statsfsm.State, statsQuery),
 ) (statsQuery, error) {
@@ -37,6 +38,7 @@ func (r request) readStats(
 	isKnownFunction := false
 	if err := r.ReadState(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
+		// The statistics are dated by the state machine's clock, which may be ahead of this node's.
 		query.nowUnixMs = max(time.Now().UnixMilli(), m.NowUnixMs())
 		isKnownFunction = query.function == "" || state.HasFunction(query.function)
 		read(state, query)

@@ -39,7 +39,8 @@ FILE has been read and checked.
 // stdioPath is the file argument that selects standard input or output.
 const stdioPath = "-"
 
-// runBackup implements the "queue backup" command.
+// runBackup implements the "queue backup" command. In its output, "installation" is the cluster's unique ID,
+// and "entry" and "term" give the backup's position in the Raft log.
 func runBackup(ctx context.Context, inv *invocation) error {
 	path, err := inv.fileArg()
 	if err != nil {
@@ -80,7 +81,7 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 	) (bool, error) {
 		f, err := os.OpenFile(partialPath, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
-			// true tells retryOnLeader that the operation is over, so it does not retry.
+			// The first result means "done": if it is true, retryOnLeader does not retry.
 			return true, fmt.Errorf("making the backup's file: %w", err)
 		}
 		header, err = downloadBackup(ctx, client, leader, f)
@@ -94,7 +95,7 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 			err = fmt.Errorf("closing the backup: %w", closeErr)
 		}
 		var rpcErr *connect.Error
-		return !errors.As(err, &rpcErr), err // done, unless the RPC failed: a retry cannot fix a full disk
+		return !errors.As(err, &rpcErr), err // retry only RPC errors, not local ones such as a full disk
 	})
 	if err != nil {
 		return header, errors.Join(err, os.RemoveAll(partialPath))
@@ -219,7 +220,8 @@ func runRestore(_ context.Context, inv *invocation) error {
 		return raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log)
 	}
 	if inv.keepOldData {
-		// Restore into a staging directory, and move the old data to a subdirectory only if that succeeds.
+		// The --move-aside flag is set. Restore into a staging directory, and move the old data to a
+		// subdirectory only if that succeeds.
 		oldDataDir, err := replaceContents(inv.dataDir, restoreInto)
 		if err != nil {
 			return err

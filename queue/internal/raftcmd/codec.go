@@ -15,16 +15,18 @@ import (
 // anything.
 const Version = 6
 
-// VersionWithCaller is the first version in which an Accept identifies its sender (Accept.External and
-// Accept.Caller). Setting these fields on every call would stop older nodes, so a leader sets them only when
-// all cluster members are known to support this version.
+// VersionWithCaller is the first version in which an Accept, the command that enqueues a call, says who made
+// the call: Accept.Caller identifies the client, and Accept.External marks an external client without an API
+// key. An entry with these fields would stop older nodes, so a leader sets them only when all cluster members
+// are known to support this version.
 const VersionWithCaller = 4
 
 // VersionWithKinds is the first version that supports KindCommand, the command for pluggable state machines
 // ("kinds").
 const VersionWithKinds = 5
 
-// VersionWithRewindClock is the first version that supports RewindClock.
+// VersionWithRewindClock is the first version that supports RewindClock, which sets back the state machine's
+// clock.
 const VersionWithRewindClock = 6
 
 // maxOpcode holds the highest valid opcode of each encoding version.
@@ -96,7 +98,8 @@ const (
 	opPurge
 	opCollectGarbageWithMaxDead
 
-	// Added in version 3.
+	// Added in version 3, for large request bodies. These are uploaded in parts (PutPart), and Accept.Body
+	// refers to the upload.
 
 	opAcceptWithBody
 	opPutPart
@@ -104,7 +107,7 @@ const (
 
 	// Added in version 4.
 
-	opAcceptWithCaller // also used for External; acceptFlags say which optional fields follow
+	opAcceptWithCaller // Caller or External is set; acceptFlags say which optional fields follow
 
 	// Added in version 5.
 

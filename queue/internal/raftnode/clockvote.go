@@ -19,14 +19,15 @@ type clockReading struct {
 // clocksAgree reports whether two offsets from the same clock differ by at most clockTolerance.
 func clocksAgree(a, b time.Duration) bool { return (a - b).Abs() <= clockTolerance }
 
-// findSkewedClocks returns the members whose clocks are not trusted, each with its signed offset from a trusted
-// clock. stateClockOffset is how far the replicated state's time (that of the latest log entry) is ahead of
-// this node's clock.
+// findSkewedClocks returns the members whose clocks are not trusted, each with its signed offset from the
+// reference clock. stateClockOffset is how far the replicated state's time (that of the latest log entry) is
+// ahead of this node's clock.
 //
-// A clock is trusted if a majority of voters agrees with it. Without such a clock, the nodes still need a
-// leader, and all must choose alike or they would pass the leadership around. They trust the largest group of
-// clocks that agree. Among equal groups, they trust the earliest clock that has not fallen behind the state's
-// time, because a clock that is ahead makes stored data expire early.
+// A clock is trusted if it agrees with a majority of voters or with the reference clock. A leader with an
+// untrusted clock hands over the leadership, so even if no majority agrees, all nodes must pick the same
+// reference, or they would pass the leadership around. The reference is the voter's clock that agrees with
+// the most voters. Ties go to the clock that lags least behind the state's time, and then to the earliest,
+// because a clock that is ahead makes stored data expire early.
 func findSkewedClocks(
 	readings []clockReading, quorumSize int, stateClockOffset time.Duration,
 ) map[string]time.Duration {

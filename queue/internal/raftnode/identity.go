@@ -24,8 +24,8 @@ var (
 )
 
 // firstRefilledEpoch is the first epoch (count of starts) of a directory that was filled by the leader or
-// restored from a backup. It is above 1 because a log at epoch 1 without an identity file is taken for an
-// interrupted first start.
+// restored from a backup. At epoch 1, a missing identity file is tolerated, because the very first start may
+// have been interrupted before writing it. Starting at 2 makes a missing file an error.
 const firstRefilledEpoch = 2
 
 func randomID() string {
@@ -45,6 +45,8 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	dir := n.config.Dir
 	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	if err != nil {
+		// RejoinAdvice tells the operator how to have the directory refilled. Its argument is the cluster ID,
+		// if known.
 		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	logCopy, hasCopy, err := n.checksummedLog.ReadIdentityCopy()
@@ -72,13 +74,14 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 		return err
 	case !hasIdentity && !hasLog:
 		return n.initEmptyDir(libraryConfig, state)
-	case hasIdentity && identity.IsRefilling && identity.Epoch == 0: // written by PrepareRejoin
+	case hasIdentity && identity.IsRefilling && identity.Epoch == 0: // first start after `queue rejoin`
 		n.peers.setAdmissionState(state)
 		return n.startEpoch(identity)
 	}
 	withRejoinAdvice := func(err error) error {
 		return fmt.Errorf("%s: %w. %s", dir, err, admission.RejoinAdvice(identity.ClusterID))
 	}
+	// Check that the metadata of the latest snapshot belongs to this log.
 	if err := n.snapshots.VerifyRecord(); err != nil {
 		return withRejoinAdvice(err)
 	}
@@ -96,6 +99,8 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	if logCopy.DirectoryID != "" {
 		identity.DirectoryID = logCopy.DirectoryID
 	}
+	// This is compared with what the peers remember of this node, to detect an older copy of the directory.
+	// Here, CommitIndex holds the index of the last entry, committed or not.
 	n.peers.admission.ProgressAtStart = admission.Progress{Term: term, CommitIndex: lastIndex}
 	n.peers.setAdmissionState(state)
 	return n.startEpoch(identity)
@@ -182,6 +187,7 @@ func (n *Node) updateIdentity(modify func(*disk.Identity)) error {
 func (n *Node) recordClusterID() {
 	clusterID, identity := n.clusterID(), n.identity.Load()
 	switch {
+	// Epoch 0 means that there is no identity file yet.
 	case clusterID == "" || identity.Epoch == 0 || clusterID == identity.ClusterID:
 	case identity.ClusterID != "":
 		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w",

@@ -22,6 +22,7 @@ import (
 func issueCert(t *testing.T, ca *tlsconf.Authority, names ...string) (*tlsconf.Files, string) {
 	t.Helper()
 	dir := t.TempDir()
+	// nil makes ca the only trusted CA.
 	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
 		t.Fatal(err)
 	}
@@ -52,8 +53,10 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 	address := c.configs[0].Members[0].RaftAddress
 	member, _ := issueCert(t, ca, "queue", "queue-1")
 	nonMember, _ := issueCert(t, ca, "queue", "queue-9")
+	// An edge is the proxy: a client of the queue, but not a member of its cluster.
 	edge, _ := issueCert(t, ca, "edge")
 	otherCA, _ := issueCert(t, tlstest.NewAuthority(t), "queue-1")
+	// The argument of Client holds the names to accept in the server's certificate.
 	for _, tc := range []struct {
 		name         string
 		config       *tls.Config // nil: no TLS
@@ -99,11 +102,13 @@ func clientWithoutVerification(f *tlsconf.Files) *tls.Config {
 	return c
 }
 
+// The server has the certificate of queue-1. Dialing it must succeed if the member list gives its address to
+// queue-1, and fail if it gives the address to queue-2.
 func TestDialVerifiesMemberName(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
-	impostor, _ := issueCert(t, ca, "queue", "queue-1")
-	l, err := tls.Listen("tcp", "127.0.0.1:0", impostor.Server(tlsconf.Names("queue-0")))
+	serverCert, _ := issueCert(t, ca, "queue", "queue-1")
+	l, err := tls.Listen("tcp", "127.0.0.1:0", serverCert.Server(tlsconf.Names("queue-0")))
 	if err != nil {
 		t.Fatal(err)
 	}

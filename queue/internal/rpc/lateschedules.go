@@ -17,7 +17,8 @@ import (
 // maxLateSchedules limits the late schedules in one response.
 const maxLateSchedules = 1000
 
-// scheduleProgress is the state of a schedule, copied out of the state machine.
+// scheduleProgress is the state of a schedule, copied out of the state machine. A schedule starts runs
+// (executions) of a job at the times given by a cron expression.
 type scheduleProgress struct {
 	scheduleCursor
 	jobName       string
@@ -27,14 +28,14 @@ type scheduleProgress struct {
 }
 
 // scheduleCursor identifies a schedule and the latest due time (a time that its cron expression matches)
-// whose run succeeded. Together they determine the next due time.
+// whose run succeeded, or the schedule's start time if none has. Together they determine the next due time.
 type scheduleCursor struct {
 	id                   raftcmd.ID
 	lastSuccessDueUnixMs int64
 }
 
-// lateSchedules returns the schedules that have become due and not succeeded since. The edges decide which of
-// them to report as a health issue.
+// lateSchedules returns the schedules whose first due time since their last successful run has passed. The
+// edges (the proxy nodes) fetch this list, and decide which of them to report as a health issue.
 func (s *Server) lateSchedules(now time.Time) []*wire.LateSchedule {
 	var progressList []scheduleProgress
 	s.config.Node.View(func(m *fsm.Machine) {
@@ -53,6 +54,8 @@ func collectProgress(schedules []*wire.JobSchedule, jobs map[string]*jobfsm.Job)
 	progressList := make([]scheduleProgress, len(schedules))
 	for i, schedule := range schedules {
 		name, lastSuccessDueUnixMs := schedule.GetJob(), schedule.GetDoneUnixMs()
+		// A job's runs matter only if the schedule has started one since its last success. Several schedules
+		// can share a job, and one scan serves them all.
 		if j := jobs[name]; j != nil && schedule.GetLastUnixMs() > lastSuccessDueUnixMs && !isJobScanned[name] {
 			isJobScanned[name] = true
 			for _, run := range j.Active {
@@ -125,7 +128,7 @@ func (c *dueTimeCache) findLate(progressList []scheduleProgress, now time.Time) 
 func (s scheduleProgress) nextDueTime() dueTime {
 	schedule, err := job.ParseSchedule(s.definition)
 	if err != nil {
-		return dueTime{} // it was valid when it was accepted
+		return dueTime{} // not expected: definitions are validated before they are stored
 	}
 	cronSchedule, err := schedule.Check() // validates the schedule and parses its cron expression
 	if err != nil {

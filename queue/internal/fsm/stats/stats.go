@@ -23,15 +23,16 @@ import (
 var Kind = fsm.Kind{Number: 2, Name: "stats", Version: 1, New: func() fsm.KindState { return newState() }}
 
 const (
-	// maxTrackedSenders is the number of senders (the edges and scalers that report) whose last sequence
-	// number is kept to detect duplicate reports.
+	// maxTrackedSenders is the number of senders whose last sequence number is kept to detect duplicate
+	// reports. A sender is an edge (a proxy process) or a scaler (a process that scales functions).
 	maxTrackedSenders = 512
 	// maxExistenceSpans is the number of intervals of existence that are kept for a function that is repeatedly
 	// deleted and recreated.
 	maxExistenceSpans = 256
 	// maxHandoverGapMs is the longest gap between two scalers' terms that still counts as observed time.
 	maxHandoverGapMs = 60_000
-	// maxSamples caps the weight of old measurements, so that a mean adapts to a new release of a function.
+	// maxSamples caps the sample count of a running mean of CPU or memory usage. Old measurements thus lose
+	// weight, and the mean adapts to a new release of a function.
 	maxSamples = 1000
 	// maxResourceUsage bounds memory (in bytes) and CPU (in microcores), so that multiplying them by
 	// maxSamples cannot overflow.
@@ -72,8 +73,8 @@ func (s *State) IsEmpty() bool { return len(s.meta.GetSenders()) == 0 }
 // so that an idle queue writes nothing.
 func (*State) CleanupCommand(int64) []byte { return nil }
 
-// Apply implements fsm.KindState. The result is fsm.Stale if the report has scaler entries but its sender
-// does not hold the current term.
+// Apply implements fsm.KindState. The result is fsm.Stale if the report has entries that only the leading
+// scaler may send, but its sender is not that scaler.
 func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	var report wire.StatsReport
 	if proto.Unmarshal(body, &report) != nil {
@@ -92,7 +93,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		now := e.NowUnixMs()
 		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {
-			// Convert the entry's time to the machine's clock by its age on the sender's clock, up to a week.
+			// The sender's clock may differ from the state machine's, so date the entry by subtracting its
+			// age (at most a week) from now.
 			s.applyEntry(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs()))
 			s.shrinkToFit(maxBytes, now)
 		}
@@ -103,7 +105,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	return result
 }
 
-// HasScalerEntries reports whether a report has entries that only a scaler may send.
+// HasScalerEntries reports whether a report has entries other than call counts. Only scalers send those.
 func HasScalerEntries(report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
@@ -171,14 +173,15 @@ func (s *State) getOrCreateFunction(name string) *function {
 	return f
 }
 
-// beginTerm starts the term of a scaler. Time during which SlimFaas was stopped is not counted for any
-// function.
+// beginTerm starts the term of a scaler. If the previous term ended more than maxHandoverGapMs ago, SlimFaas
+// was stopped, and all functions are treated as deleted at that end, so that the gap is not counted.
+// Otherwise, only the functions that the new scaler does not list are marked as deleted.
 func (s *State) beginTerm(sender uint64, termStart *wire.StatsBeginning, atMs int64) {
 	previousTerm := s.meta.GetTerm()
 	if atMs < previousTerm.GetFrom() { // a late report from a former leader
 		return
 	}
-	nameHashes := slices.Sorted(slices.Values(termStart.GetFunctions())) // CRC-32 of each existing name
+	nameHashes := slices.Sorted(slices.Values(termStart.GetFunctions())) // CRC-32 of each function's name
 	// A term's To is 0 unless its scaler reported the end of the term.
 	wasStopped := previousTerm.GetTo() != 0 && atMs-previousTerm.GetTo() > maxHandoverGapMs
 	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
@@ -211,9 +214,9 @@ func (s *State) setReplicaState(f *function, replicaState *wire.StatsLevel, atMs
 }
 
 // mergeResourceUsage merges new measurements of CPU and memory into the old ones. If the Requested flag is
-// set, the values are a replica's resource requests instead of measurements. Those are never averaged: if
-// either side has the flag, measured replaces old. KeepsMemory means that a sleeping replica is paused rather
-// than stopped.
+// set, the values are a replica's configured resource requests instead of measurements. Those are never
+// averaged: if either argument has the flag, old is discarded. KeepsMemory is set if the function sleeps by
+// pausing its replicas, which does not free their memory.
 func mergeResourceUsage(old, measured *wire.StatsUse) *wire.StatsUse {
 	if old.GetRequested() || measured.GetRequested() {
 		old = nil
@@ -225,8 +228,8 @@ func mergeResourceUsage(old, measured *wire.StatsUse) *wire.StatsUse {
 	}
 }
 
-// mergeMean returns the weighted mean of old and measured. It uses integers, because CPUs differ in how they
-// round floating-point products.
+// mergeMean returns the weighted mean of old and measured. It uses integers, because all nodes must compute
+// the same state, and CPUs differ in how they round floating-point products.
 func mergeMean(old, measured *wire.StatsMean) *wire.StatsMean {
 	newSamples := min(measured.GetSamples(), maxSamples)
 	if newSamples <= 0 {

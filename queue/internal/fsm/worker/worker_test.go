@@ -14,8 +14,9 @@ import (
 
 const retentionMs = 1000
 
-// fixture is a state machine with this package's Kind (a pluggable part of the state), and the records that
-// it has written. It has the session of one edge, the proxy node to which the workers are connected.
+// fixture is a state machine with this package's Kind (a pluggable part of the state), and the key-value
+// records that it has written. A worker is a client that connects to an edge (a proxy node) to serve a
+// function's calls. session is the ID of the only edge's session.
 type fixture struct {
 	*State
 	t       *testing.T
@@ -90,6 +91,8 @@ const (
 	statusCreated     = 201
 )
 
+// While a function has workers or unfinished calls, no other namespace may register its name. Its
+// configuration may change once it has no workers.
 func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx := newFixture(t)
 	fx.wantJoinVerdict("1", "a", "x", registered)
@@ -104,7 +107,8 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
 	fx.nowMs += retentionMs
-	// List omits its lists if the revision is the one passed to it. 0 stands for none.
+	// The second argument of List is the revision that the caller already has, or 0 for none. If that
+	// revision is current, List returns no functions or workers.
 	if expiredNames, list := ExpiredNames(fx.machine, fx.nowMs), fx.List(fx.nowMs, 0); expiredNames != nil ||
 		len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", expiredNames, list)
@@ -161,6 +165,7 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	reportSuccess("f", fsm.NotFound)
 	c, _ := fx.machine.Call(id)
 	counts := fx.machine.CountersOf("f")
+	// IsBalanced checks that every accepted call is counted in exactly one state.
 	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.IsBalanced() {
 		t.Errorf("%+v with %+v", c, counts)
 	}

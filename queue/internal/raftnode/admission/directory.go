@@ -6,7 +6,7 @@ import "fmt"
 type Identity struct {
 	NodeName    string
 	DirectoryID string // random ID, chosen when the directory is created
-	ClusterID   string // installation ID; empty if not known yet
+	ClusterID   string // unique ID of the directory's cluster; empty if not known yet
 	// Epoch counts how often a node has started on the directory.
 	Epoch uint64
 	// IsRefilling is set while the leader copies its data into a new or wiped directory. IsNewNode is set in
@@ -30,17 +30,19 @@ type Directory struct {
 	IdentityCopy *IdentityCopy // nil if the log has no copy
 	HasLog       bool          // Raft has stored a term, a log entry or a snapshot
 
-	RejoinRequested  bool // an operator has discarded the lost directory, so the leader should fill this one
+	RejoinRequested  bool // an operator asks that the leader fill this directory, to replace a lost one
 	JoinRequested    bool // the node is to be added to a cluster
 	OtherMemberCount int  // number of other members in the settings
 }
 
-// InitialState returns the admission state in which the node starts, or an error if it must not start.
+// InitialState returns the state in which the node starts, or an error if it must not start. The state
+// determines whether the node may accept log entries and vote.
 //
-// An ordinary restart begins as Unconfirmed: the node does not vote until a majority of voters confirms that
-// its log reaches as far as they remember. A single node is such a majority by itself. The other states are
-// for a directory that is empty (Empty, AwaitingAdd) or that the leader has yet to fill (Refilling,
-// NewlyAdded).
+// An ordinary restart begins as Unconfirmed, because the directory might have been replaced by an older copy.
+// Nodes remember how far each other's logs reached, and this node does not vote until a majority of voters
+// confirms that its log is not behind their records. A single node is such a majority by itself. The other
+// states are for a directory that is empty (Empty, AwaitingAdd) or that the leader has yet to fill
+// (Refilling, NewlyAdded).
 func (d Directory) InitialState() (State, error) {
 	identity := d.Identity
 	switch {

@@ -88,6 +88,7 @@ func TestEntriesAreDeletedAtTheEndsOnly(t *testing.T) {
 	if err := d.DeleteRange(3, 4); err == nil {
 		t.Error("entries in the middle were deleted")
 	}
+	// Delete from the front, from the back, and beyond the last entry (which does nothing).
 	for _, r := range [][2]uint64{{1, 2}, {8, 9}, {20, 30}} {
 		if err := d.DeleteRange(r[0], r[1]); err != nil {
 			t.Fatal(err)

@@ -91,7 +91,8 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		// An optimization that does not change how the connection behaves.
+		// Bypass the Go scheduler's system call bookkeeping for reads and short writes. This only affects
+		// speed.
 		conn = socket.WithRawSyscalls(conn)
 		if s.tls == nil {
 			return conn, nil

@@ -14,8 +14,9 @@ func TestMonitorDetectsStallPromptly(t *testing.T) {
 	t.Parallel()
 	for writeDelay := time.Duration(0); writeDelay < 3*stallLimit; writeDelay += 50 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			// The watch has one writer, which uses Slot(0). The callback's result, false, declines faster
-			// polling.
+			// The watch tracks one writer, which registers its writes in Slot(0). Monitor passes the age of
+			// the oldest write in progress to the callback, which returns false to keep the normal polling
+			// interval.
 			w, stallReports := NewWriteWatch(1), make(chan time.Duration, 100)
 			go w.Monitor(t.Context(), stallLimit, func(oldestAge time.Duration) bool {
 				if oldestAge > stallLimit {
@@ -34,20 +35,20 @@ func TestMonitorDetectsStallPromptly(t *testing.T) {
 	}
 }
 
-// Monitor normally reports once per stallLimit. If the callback returns true (is alarmed), it does so ten
-// times as often.
+// With no write in progress, Monitor calls its callback once per stallLimit. While the callback returns true
+// ("alarmed"), Monitor calls it ten times as often.
 func TestMonitorPollsFasterOnlyWhenAlarmed(t *testing.T) {
 	t.Parallel()
-	for keepPolling, wantReports := range map[bool]int32{false: 10, true: 100} {
+	for isAlarmed, wantReports := range map[bool]int32{false: 10, true: 100} {
 		synctest.Test(t, func(t *testing.T) {
 			var reports atomic.Int32
 			go NewWriteWatch(1).Monitor(t.Context(), stallLimit, func(time.Duration) bool {
 				reports.Add(1)
-				return keepPolling
+				return isAlarmed
 			})
 			<-time.After(10*stallLimit + time.Millisecond)
 			if got := reports.Load(); got != wantReports {
-				t.Errorf("alarmed %v: %d reports, want %d", keepPolling, got, wantReports)
+				t.Errorf("alarmed %v: %d reports, want %d", isAlarmed, got, wantReports)
 			}
 		})
 	}

@@ -36,7 +36,8 @@ func TestMain(m *testing.M) {
 // entryAt returns the log entry at index. It is deterministic, so that all processes see the same log.
 func entryAt(index uint64) raftcmd.Batch {
 	b := raftcmd.Batch{NowUnixMs: int64(index)}
-	// Open an edge's session (Kind 1). Its ID is 1, and the grants below assign their attempts to it.
+	// Open a session for an edge (Kind 1), the proxy that delivers calls. The session gets the ID 1. Each
+	// Grant below starts a delivery attempt that this session owns.
 	if index == 1 {
 		b.Commands = append(b.Commands, raftcmd.OpenSession{Name: "edge", Incarnation: "a", Kind: 1})
 	}
@@ -52,8 +53,9 @@ func entryAt(index uint64) raftcmd.Batch {
 			b.Commands = append(b.Commands, raftcmd.Grant{ID: callIDAt(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
 		}
 		if index > 30 {
-			// Use a different outcome for each call; the fifth returns the call to the queue. Fence is the
-			// index of the entry that granted the attempt, 3 entries after the call was accepted.
+			// Use a different outcome for each call; the fifth returns the call to the queue. Fence
+			// identifies the attempt by the index of the entry with its Grant, which came 3 entries after the
+			// Accept.
 			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i)
 			b.Commands = append(b.Commands, raftcmd.Finish{
 				ID: callIDAt(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50,
@@ -80,7 +82,8 @@ func callIDAt(index, i uint64) (id raftcmd.ID) {
 // applyUntilKilled applies entries from where the store left off, and prints each index as committed (passed
 // to the store, possibly only in memory) or flushed (written to the file).
 func applyUntilKilled(dir string, out io.Writer) error {
-	// Require no minimum index. Without a Raft log to refer to, the store keeps all payloads in its file.
+	// 0 accepts a stored state at any log index. nil means that there is no Raft log from which payloads
+	// could be read, so the store keeps them in its own file.
 	s, err := Open(dir, 0, nil)
 	if err != nil {
 		return err
@@ -210,6 +213,8 @@ func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 	if loaded.Hash() != want.machine.Hash() {
 		t.Fatalf("state at %d differs from the replay's", s.DurableIndex())
 	}
+	// recordCountDiff is the number of stored records minus the number of expected ones. It leaves out
+	// payloads, which ForEachRecord does not visit.
 	recordCountDiff := 0
 	err = s.ForEachRecord(func(op fsm.Op) error {
 		recordCountDiff++
@@ -273,6 +278,7 @@ func TestFlippedBitIsDetected(t *testing.T) {
 		// 1 is the sequence number of the only call.
 		payload, payloadErr := s.Payload(1)
 		_, loadErr := fsm.Load(s.DurableIndex(), s.ForEachRecord)
+		// A damaged payload fails only when it is read, whereas a damaged function name fails the whole load.
 		if i == 0 && (!errors.Is(payloadErr, ErrDamaged) || payload != nil || loadErr != nil) {
 			t.Errorf("payload: %q, %v, %v", payload, payloadErr, loadErr)
 		}

@@ -14,7 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// memoryNewestStore is an in-memory NewestSegmentStore.
+// memoryNewestStore is an in-memory NewestSegmentStore: it remembers which segment (log file) is the newest,
+// so that the log can detect a missing file.
 type memoryNewestStore struct {
 	// first is the index of the first record in the newest segment.
 	first   uint64
@@ -84,7 +85,8 @@ func (l *testLog) append(first uint64, data ...string) {
 	}
 }
 
-// expectRecords checks that the log holds exactly data, starting at index first.
+// expectRecords checks that the log holds exactly data, starting at index first. Without data, it checks that
+// the log is empty.
 func (l *testLog) expectRecords(first uint64, data ...string) {
 	l.t.Helper()
 	gotFirst, gotLast := l.Bounds()
@@ -165,6 +167,8 @@ func TestTornAppendIsDiscarded(t *testing.T) {
 // earlier records must survive, along with the append's records up to the first incomplete one, and the log
 // must accept new appends.
 func TestAppendTornAtAnySector(t *testing.T) {
+	// Sequential only skips this CPU-heavy test under the race detector; it does not conflict with
+	// t.Parallel.
 	testkit.Sequential(t)
 	t.Parallel()
 	for name, reused := range map[string]bool{"new file": false, "reused file": true} {
@@ -190,9 +194,12 @@ func testTornAppend(t *testing.T, reused bool) {
 	random := rand.New(rand.NewPCG(10, 10))
 	first := uint64(1) // index of the first record
 	if reused {
-		for i := range uint64(200) { // separate appends, which would look like corruption after a torn one
+		// Fill the file by many separate appends. A valid record from a later append behind a torn one
+		// indicates corruption, so recovery must recognize these records as leftovers.
+		for i := range uint64(200) {
 			log.append(1+i, string(bytes.Repeat([]byte{byte(i)}, 1000)))
 		}
+		// Remove all records, up to and including 200. The log keeps their file for reuse.
 		if err := log.TruncateFront(200); err != nil {
 			t.Fatal(err)
 		}
@@ -443,7 +450,7 @@ func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 	if err := log.Append(2, [][][]byte{{[]byte("b")}}); !errors.Is(err, ErrFailed) {
 		t.Errorf("appended after a failure: %v", err)
 	}
-	// Keep reopen from closing the log, whose file is already closed.
+	// The log's file is already closed, so prevent reopen from closing it again.
 	log.Log = nil
 	log.reopen()
 	log.expectRecords(1, "a")
@@ -509,6 +516,7 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 // FuzzOpen checks that for any segment content, Open either fails or returns a log whose records are all
 // readable.
 func FuzzOpen(f *testing.F) {
+	// The salt distinguishes the records of a segment from older ones left in a reused file.
 	salt := [8]byte{1}
 	header := make([]byte, segmentHeaderSize)
 	copy(header, magic[:])
