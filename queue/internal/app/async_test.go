@@ -15,8 +15,8 @@ const (
 	stateDead      = wire.CallState_CALL_STATE_DEAD
 )
 
-// withRetryDelays allows one retry for each of the given delays, and makes the statuses 500 and 503
-// retryable.
+// withRetryDelays allows one retry for each of the given delays, so none if there are no delays. It makes the
+// statuses 500 and 503 retryable.
 func withRetryDelays(seconds ...int) func(*function.Specification) {
 	return func(s *function.Specification) {
 		s.Configuration.DefaultAsync.TimeoutRetries = seconds
@@ -35,7 +35,8 @@ func TestAsyncCallSucceeds(t *testing.T) {
 	// The function has the default specification and one ready replica.
 	c.putFunction("fibonacci", nil, "fibonacci-0")
 	id := c.submitCall(client, "fibonacci")
-	// "a" identifies this start of the edge process, and 10 is how many attempts it accepts at once.
+	// "a" is the incarnation, which identifies one start of the edge process. 10 is how many attempts the
+	// edge accepts at once.
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	grant := edge.nextGrant()
 	if string(grant.GetId()) != string(id) || grant.GetReplica() != "fibonacci-0" || grant.GetTryNumber() != 1 ||
@@ -56,6 +57,8 @@ func TestAsyncCallSucceeds(t *testing.T) {
 	}
 	edge.respond(grant, 500) // a late duplicate result
 	edge.expectAck(grant, wire.Code_CODE_STALE)
+	// Submitting a call with a known ID succeeds, and is flagged as a duplicate (Repeated). "x" is the
+	// payload.
 	if duplicateResult := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !duplicateResult.GetRepeated() ||
 		duplicateResult.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("repeat %v", duplicateResult)
@@ -262,6 +265,7 @@ func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	if grant := edge.nextGrant(); grant.GetTryNumber() != 2 || time.Since(start) > 2*time.Second {
 		t.Fatalf("grant %v after %s", grant, time.Since(start))
 	}
+	// welcome is the queue's reply when an edge connects.
 	if edge.welcome.GetSession() == oldEdge.welcome.GetSession() {
 		t.Error("same session")
 	}
@@ -301,6 +305,8 @@ func TestGrantMissingFromHeartbeatIsReleased(t *testing.T) {
 	}
 }
 
+// A payload is split into frames of at most wire.MaxFrame bytes. The first frame travels in the Accept
+// operation (which enqueues the call) or in the grant, and the others follow in messages of their own.
 func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)

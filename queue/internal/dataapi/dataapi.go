@@ -1,9 +1,11 @@
-// Package dataapi implements the /data API on the queue's leader, for requests that an edge has already
-// authorized. The API stores items, which are values or files, in three tables: sets, hashsets and files.
+// Package dataapi implements the /data API on the queue's leader, for requests that an edge (a proxy node)
+// has already authorized. The API stores items, which are values or files, in three tables: sets, hashsets
+// and files.
 //
 // The package turns writes into commands for the state machine in fsm/data, enforces the size limits, serves
 // reads and long polls, and removes expired items. A large file is stored in parts. When a file is replaced
-// or deleted, its old version is retired (kept but unreachable), and its parts are freed once no edge is reading them.
+// or deleted, its old version is retired (kept but unreachable), and its parts are freed once no edge is
+// reading them.
 package dataapi
 
 import (
@@ -30,10 +32,12 @@ import (
 
 // Node is the part of the Raft node that the Service uses. See rpc.Node for details.
 type Node interface {
+	// Propose appends commands to the Raft log, and returns their results and the index of the log entry.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	// ReadBarrier returns once View reflects everything that was committed before the call. It fails on a
 	// node that is not the leader.
 	ReadBarrier(ctx context.Context) error
+	// View calls read with this node's copy of the replicated state.
 	View(read func(*fsm.Machine))
 	// Payload returns the content stored on disk, in one piece, under a sequence number.
 	Payload(seq uint64) ([]byte, error)
@@ -59,8 +63,8 @@ type Limits struct {
 	UploadIdleTimeout  time.Duration // how long an upload may go without a part; 0 selects the maximum
 }
 
-// Service serves the /data API. Call OnApplied with each applied change, and run RunSweeper while the node is
-// the leader.
+// Service serves the /data API. Call OnApplied whenever the state machine changes, and run RunSweeper, which
+// removes expired items, while the node is the leader.
 type Service struct {
 	node      Node
 	limits    Limits
@@ -162,7 +166,7 @@ func (r *dataRequest) checkTableSupported(readBarrier func() error) error {
 		r.service.node.KindVersion(datafsm.Kind.Name) > 0 {
 		return nil
 	}
-	if err := readBarrier(); err != nil { // a follower must redirect, not refuse
+	if err := readBarrier(); err != nil { // a follower fails here, so the edge retries on the leader
 		return err
 	}
 	return newProblemError(data.Unavailable(data.ReasonOutdatedQueue))
@@ -218,8 +222,9 @@ func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
 	return raftcmd.KindCommand{Kind: datafsm.Kind.Number, Body: body}, nil
 }
 
-// OnApplied wakes the long polls and the sweeper that changes affect. It never blocks. A nil slice means that
-// a snapshot was restored, so anything may have changed.
+// OnApplied wakes the long polls that wait for a changed item, and wakes RunSweeper if an item now expires
+// before the next sweep. It never blocks. A nil slice means that a snapshot was restored, so anything may
+// have changed.
 func (s *Service) OnApplied(changes []fsm.Change) {
 	if changes == nil {
 		s.longPolls.wakeAll()

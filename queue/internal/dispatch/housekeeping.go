@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// runHousekeeping periodically removes expired state and dead-letters orphaned calls (those of deleted
-// functions), until ctx ends. The assigner holds the leader's in-memory queues of calls to deliver.
+// runHousekeeping periodically removes expired state and turns orphaned calls (those of deleted functions)
+// into dead letters (permanently failed calls), until ctx ends. The assigner holds the leader's in-memory
+// queues of calls to deliver.
 func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 	ticker := time.NewTicker(d.config.Limits.HousekeepingInterval)
 	defer ticker.Stop()
@@ -38,8 +39,9 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.withAssigner(a, func(now time.Time) {
-			// A function in a Kubernetes namespace that the scaler does not watch may still exist, so its
-			// timeout is restarted. storedName is the function's name in the replicated state.
+			// A function in a Kubernetes namespace that the scaler does not watch is missing from the table
+			// but may still exist, so postponeOrphans restarts its timeout. storedName is the function's name
+			// in the replicated state.
 			a.postponeOrphans(func(storedName string) bool { return d.config.Names.IsUnwatched(m, storedName) }, now)
 			candidates = a.findOrphans(now)
 		})

@@ -10,7 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// respondBusy reports a response with the given status and Retry-After, and commits the outcome.
+// respondBusy reports that the replica responded to att with the given status and Retry-After. It then
+// commits every Raft command that the assigner, which assigns calls to edges, has to propose
+// (proposeUntilIdle).
 func (fx *fixture) respondBusy(s *session, att *attempt, status uint32, retryAfter time.Duration) {
 	fx.assigner.handleResult(s, &wire.TryResult{
 		Id: att.ID[:], Fence: att.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
@@ -102,7 +104,7 @@ func TestCallReleasedAfterExpiryBecomesDeadLetter(t *testing.T) {
 	fx.proposeUntilIdle()
 	grants := fx.sendGrants(edge)
 	fx.changeLeader() // the new leader finds it running
-	// The edge reconnects and lists the attempt that it is making.
+	// The edge reconnects to the new leader, "queue-1", and lists the attempt that it is making (Held).
 	fx.assigner.attachStream(fx.assigner.sessions[edge.ID], &wire.Hello{
 		Capacity: &wire.Capacity{MaxHeld: 1}, Held: []*wire.Held{{Id: id[:], Fence: grants[0].Fence}},
 	}, "queue-1", fx.now)
@@ -125,7 +127,8 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 			ID: fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Hour)}),
 		})
 	}
-	// The heap is compacted when it has more than about 1024 obsolete entries.
+	// A finished call leaves an obsolete entry in the heap of expiry times. The heap is compacted when it has
+	// more than about 1024 of them.
 	if n := fx.assigner.callExpiries.Len(); n > 2048 {
 		t.Fatalf("%d expiries of finished calls remain", n)
 	}
@@ -171,7 +174,7 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	}
 }
 
-func TestRecreatedReplicaIsNotThrottled(t *testing.T) {
+func TestRecreatedReplicaIsNotBlockedByEarlierRetryAfter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0")
@@ -180,6 +183,7 @@ func TestRecreatedReplicaIsNotThrottled(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respondBusy(edge, fx.sendGrants(edge)[0], 503, 5*time.Minute)
 	nextCall := fx.acceptCall("f")
+	// The replica disappears, and comes back under the same name.
 	fx.setFunction("f", 10, 1)
 	fx.setFunction("f", 10, 1, "f-0")
 	fx.proposeUntilIdle()

@@ -77,9 +77,9 @@ func (m *Machine) DeadLetters() iter.Seq[Call] {
 	}
 }
 
-// Finished yields the succeeded and cancelled calls that have not been garbage-collected, in the order in
-// which they finished. The calls whose response is retained for the caller to fetch are kept separately, and
-// follow in no particular order.
+// Finished yields the succeeded and cancelled calls that have not been garbage-collected. First come those
+// without a stored response, in the order in which they finished. Those whose response is retained for the
+// caller to fetch follow in no particular order.
 func (m *Machine) Finished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for c := range m.finishedCalls.all() {

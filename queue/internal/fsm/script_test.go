@@ -174,6 +174,8 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		operand = words[1]
 	}
 	switch words[0] {
+	// "keep" is how long the response is retained. "key" is an idempotency key, which expires at "until".
+	// "outside" marks a call from an external caller. "parts", "size" and "sum" describe an uploaded body.
 	case "accept":
 		o := raftcmd.AcceptOptions{
 			NotBeforeUnixMs: f.getInt("notbefore"), ExpireUnixMs: f.getInt("expire"),
@@ -197,6 +199,7 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		}
 	case "drop":
 		return raftcmd.DropUpload{ID: scriptID(operand), LastPartIndex: uint64(f.getInt("index"))}
+	// A grant starts an attempt, and assigns it to the session of an edge (a proxy node).
 	case "grant":
 		return raftcmd.Grant{
 			ID: scriptID(operand), Session: uint64(f.getInt("session")), Replica: f["replica"],
@@ -212,8 +215,9 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 			ID: scriptID(operand), Fence: uint64(f.getInt("fence")), Outcome: outcome, Status: uint32(f.getInt("status")),
 			Error: f["error"], NextAttemptUnixMs: f.getInt("next"), Response: []byte(f["answer"]),
 		}
-	case "bury": // turn a call into a dead letter
+	case "bury": // turn a call into a dead letter (a permanently failed call)
 		return raftcmd.Expire{ID: scriptID(operand), Error: f["error"]}
+	// These requeue or delete dead letters.
 	case "redrive", "purge":
 		selector := raftcmd.DeadLetterSelector{
 			Function: f["fn"], ID: scriptID(operand), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit")),
@@ -288,6 +292,7 @@ var (
 
 func formatResult(r Result) string {
 	out := codeNames[r.Code]
+	// The golden files print the issued session ID, lock token or fencing token as "index".
 	if r.IssuedID != 0 {
 		out += fmt.Sprintf(" index=%d", r.IssuedID)
 	}
@@ -349,6 +354,7 @@ func formatUpload(u Upload) string {
 
 func formatSession(s Session) string {
 	out := fmt.Sprintf("%d %s/%s", s.ID, s.Name, s.Incarnation)
+	// "vanished" is the golden files' word for a session that timed out.
 	if s.Expired {
 		out += fmt.Sprintf(" vanished at=%d", s.EndedUnixMs)
 	}

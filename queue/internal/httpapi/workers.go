@@ -18,7 +18,8 @@ type workerName struct {
 	Name             string `json:"Name"`
 	QuotaOwner       string `json:"Holder"` // whose quota the name counts against, such as an API key's holder
 	ConnectedWorkers int    `json:"Workers"`
-	// HasStoredCalls is set if unfinished calls or dead letters are stored under the name.
+	// HasStoredCalls is set if unfinished calls or dead letters (permanently failed calls) are stored under
+	// the name.
 	HasStoredCalls bool `json:"HasCalls"`
 }
 
@@ -31,6 +32,7 @@ type deleteNamesResponse struct {
 // findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
 // any suffix.
 func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
+	// r.function is the {name} in the request's path. An empty one matches all names.
 	prefix, isWildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
 		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")

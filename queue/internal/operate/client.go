@@ -25,7 +25,7 @@ import (
 const (
 	// requestTimeout bounds one status request to one node.
 	requestTimeout = 1500 * time.Millisecond
-	// retryInterval is the pause between two steps of retryOnLeader.
+	// retryInterval is the pause between two rounds of retryOnLeader's loop.
 	retryInterval = 200 * time.Millisecond
 	dialTimeout   = 500 * time.Millisecond
 )
@@ -33,8 +33,8 @@ const (
 // errNoLeader means that none of the responding nodes is the leader.
 var errNoLeader = errors.New("no node leads")
 
-// clusterClient calls the AdminService of the queue nodes. It authenticates with the token that the queue
-// nodes themselves use: each role (edge, queue or scaler) has its own.
+// clusterClient calls the AdminService of the queue nodes. Each kind of SlimFaas process, or role (edge,
+// queue or scaler), authenticates with its own token. The client uses that of the queue role.
 type clusterClient struct {
 	httpClient *http.Client
 	token      string
@@ -42,8 +42,8 @@ type clusterClient struct {
 	endpoints  []string // base URLs; grows as members are discovered
 }
 
-// newClient returns a client for this run of a CLI command. It calls the endpoints in --api, or else the
-// configured members and the local node.
+// newClient returns a client for inv, one run of a CLI command. The client calls the endpoints in --api, or
+// else the configured members and the local node.
 func (inv *invocation) newClient() (*clusterClient, error) {
 	token, err := secret.Read(inv.secretsDir, "token-queue")
 	if err != nil {
@@ -56,8 +56,9 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 	client := &clusterClient{token: token, scheme: "http://"}
 	var tlsConfig *tls.Config
 	if tlsFiles != nil {
-		// Check the server's certificate for the role name, which every node's certificate has, instead of a
-		// member name, because the initial endpoints may be bare addresses.
+		// The initial endpoints may be bare addresses, so the name of the node behind them is unknown. Check
+		// the server's certificate for the name of the queue role instead, which every queue node's
+		// certificate has.
 		client.scheme, tlsConfig = "https://", tlsFiles.Client(tlsconf.Names(rpc.RoleQueue))
 	}
 	for _, endpoint := range strings.Split(inv.apiEndpoints, ",") {

@@ -21,11 +21,11 @@ type leadership struct {
 
 	mu     sync.Mutex // guards the fields below
 	duties []func(context.Context)
-	// cancelRaftTerm ends this node's leadership in the current Raft term. It is nil while the node does not
-	// lead.
+	// cancelRaftTerm cancels the context of the duties in the current Raft term. It does not make Raft step
+	// down. It is nil while the node does not lead.
 	cancelRaftTerm context.CancelFunc
-	// latestRaftTermDone is closed once the duties of the latest Raft term that this node won have returned.
-	// That term may still be running.
+	// latestRaftTermDone is closed once the latest Raft term that this node won has ended and its duties have
+	// returned. The next term waits for it, so the duties of two terms never overlap.
 	latestRaftTermDone chan struct{}
 	closed             bool
 	period             *servingPeriod // nil unless the node is serving as leader
@@ -118,7 +118,7 @@ func (l *leadership) startLeading() {
 func (l *leadership) serveRaftTerm(ctx context.Context) {
 	defer l.setPeriod(nil) // wakes requests in awaitServingPeriod, even if this node never began to serve
 	// The loop repeats after each jump of the wall clock. It ends when the node loses the leadership.
-	for restarted := false; ; restarted = true {
+	for followsClockJump := false; ; followsClockJump = true {
 		raftTerm, ok := l.awaitBarrier(ctx)
 		if !ok {
 			return
@@ -128,8 +128,9 @@ func (l *leadership) serveRaftTerm(ctx context.Context) {
 		if !ok {
 			return
 		}
-		// The flag means that commands prepared before this lease may carry wrong times.
-		lease.clockWasInDoubt = lease.clockWasInDoubt || restarted
+		// clockWasInDoubt means that commands prepared before this lease may carry wrong times, as they do
+		// after a clock jump.
+		lease.clockWasInDoubt = lease.clockWasInDoubt || followsClockJump
 		l.runDuties(ctx, raftTerm, lease)
 	}
 }
@@ -174,9 +175,10 @@ func (l *leadership) currentPeriod() (*servingPeriod, <-chan struct{}) {
 	return l.period, l.periodChanged
 }
 
-// awaitBarrier waits until everything committed before this term has been applied locally. It advances the
-// applied index to the barrier's, because Raft's internal entries never reach the applier, which feeds the
-// state machine. ok is false if the node lost leadership or ctx ended first.
+// awaitBarrier waits until everything committed before this term has been applied locally. The applier, which
+// feeds the state machine and tracks the applied index, never sees Raft's internal entries such as the
+// barrier, so awaitBarrier advances that index itself. ok is false if the node lost leadership or ctx ended
+// first.
 func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
 	for ctx.Err() == nil && l.node.raft.State() == raft.Leader {
 		term = l.node.raft.CurrentTerm()

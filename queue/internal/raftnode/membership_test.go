@@ -79,8 +79,8 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		c.mustPropose(acceptCallCommands(i+1, make([]byte, 100)))
 	}
 	node1, node2 := c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2")
-	// A node's admission state says whether it may accept entries and vote. It is Admitted once its data
-	// directory is known to be complete.
+	// A node's admission state says whether it may accept entries and vote. It is Admitted, which
+	// waitForAdmission waits for, once its data directory is known to be complete.
 	if state := c.nodes[node1].peers.admissionState(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
@@ -101,6 +101,8 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		c.mustPropose(acceptCallCommands(100, nil))
 		c.waitForAdmission()
 	}
+	// The identity file has IsRefilling and IsNewNode set only until the leader has copied its data to the
+	// node.
 	if identity, _, err := disk.ReadIdentity(c.configs[node2].Dir); err != nil || identity.IsRefilling ||
 		identity.IsNewNode ||
 		identity.NodeName != "queue-2" {
@@ -152,6 +154,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.mustPropose(acceptCallCommands(1, nil))
 	c.addVoters(c.startJoiningNode("queue-1"))
+	// A NewlyAdded node is not yet Admitted, but may vote because it has no earlier votes to contradict.
 	if state := c.nodes[1].peers.admissionState(); state != admission.NewlyAdded {
 		t.Logf("this machine is slow: the node is %v already", state)
 	}
@@ -263,6 +266,7 @@ func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
 			other.peers.withAdmission(func(adm *admission.Node) {
+				// The first status is this node's own, and the second is the first node's supposed response.
 				_, _ = adm.HandleStatusResponse(c.configs[0].Name, admission.Status{ClusterID: "the-cluster"},
 					admission.Status{ClusterID: "another"})
 			})
@@ -318,6 +322,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
 	})
 	removedPeers.mu.Lock()
+	// Make the removed node believe that an earlier run of the other node had an impossibly long log.
 	removedPeers.admission.Peers[c.configs[other].Name].EarlierProgress = admission.Progress{
 		Term: math.MaxUint64, CommitIndex: math.MaxUint64,
 	}
@@ -449,7 +454,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 			c.kill(i)
 		}
 	}
-	for i := range c.configs { // next to the original nodes, a restored node counts as an older copy
+	for i := range c.configs { // to the original nodes, a restored directory is an outdated copy
 		if i > 0 {
 			c.configs[i].Dir = originalConfigs[i].Dir
 			c.start(i)
@@ -460,6 +465,8 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	}
 }
 
+// Recover turns a stopped node into the only member of its cluster. Its Member argument supplies new
+// addresses, if any, and the node's name in case the identity file is lost.
 func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })

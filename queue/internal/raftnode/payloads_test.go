@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// The state file only refers to the payloads (call bodies) in the Raft log, so the log is retained for them,
-// even across a crash. Once most calls have finished, it is compacted and the remaining payloads are copied
-// into the state file.
+// Payloads (call bodies) are at first stored only in the Raft log. The state file, which holds the replicated
+// state on disk, merely refers to them, so their log entries are retained, even across a crash. Once most
+// calls have finished, the remaining payloads are copied into the state file and the log is compacted.
 func TestLogIsRetainedForPayloads(t *testing.T) {
 	t.Parallel()
 	const calls, payloadBytes = 40, 100 << 10

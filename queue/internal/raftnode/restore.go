@@ -19,9 +19,11 @@ import (
 
 // Restore initializes an empty data directory from a backup, with the given membership. index and term
 // identify the last log entry that the backup contains. Every member must be restored from the same backup.
-// Nodes remember each other's progress, to detect a directory that was replaced by an older copy. The
-// restored directory gets a new ID and no such records, so that it is not mistaken for one. If the backup is
-// truncated, its reader must return an error other than io.EOF.
+// If the backup is truncated, its reader must return an error other than io.EOF.
+//
+// Nodes record each other's progress, to detect a data directory that was replaced by an older copy. A
+// restored directory gets a new ID and none of these records, so that the restored nodes do not reject each
+// other as such copies.
 func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
 ) (err error) {
@@ -36,7 +38,7 @@ func Restore(
 			return fmt.Errorf("%s has %s: %w", dir, fileName, errors.Join(ErrDirNotEmpty, err))
 		}
 	}
-	diskLog, err := logstore.OpenDiskLog(dir, LogBolt) // an empty log can later be opened as either kind
+	diskLog, err := logstore.OpenDiskLog(dir, LogBolt) // while empty, it can be reopened with any LogKind
 	if err != nil {
 		return err
 	}
@@ -80,8 +82,8 @@ func Restore(
 	})
 }
 
-// ReadState loads the state from a backup taken at index. scratchDir must be an empty directory. If the
-// backup is truncated, its reader must return an error other than io.EOF.
+// ReadState loads the state from a backup whose last log entry has the given index. scratchDir must be an
+// empty directory. If the backup is truncated, its reader must return an error other than io.EOF.
 func ReadState(backup io.Reader, index uint64, scratchDir string, log *slog.Logger) (state *fsm.Machine, err error) {
 	// The scratch store has no snapshot yet (index 0) and no log from which to read payloads (nil).
 	store, err := statestore.Open(scratchDir, 0, nil)

@@ -14,8 +14,9 @@ import (
 )
 
 // Facts is the RPC that returns the coordination state: a consistent snapshot of the sessions, the locks, the
-// time of each function's last activity, and the manual scale overrides. The names of the RPC and its
-// messages are fixed by the wire protocol.
+// time of each function's last activity, and the manual scale overrides. A session is the queue's record of
+// one process, either an edge (a proxy node) or a scaler (which starts and stops replicas). The names of the
+// RPC and its messages are fixed by the wire protocol.
 func (s *Server) Facts(
 	ctx context.Context, r *connect.Request[wire.FactsRequest],
 ) (*connect.Response[wire.FactsResponse], error) {
@@ -47,7 +48,8 @@ func (s *Server) Facts(
 			incarnation := session.Incarnation
 			if role != RoleScaler || session.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
 				// The incarnation, the ID of the session's process, is secret because it allows closing the
-				// session. Scalers get those of edges, to match them with the edges' load reports.
+				// session. Only scalers are told the incarnations of edges, which they need to match sessions
+				// with the edges' load reports.
 				incarnation = ""
 			}
 			resp.Sessions = append(resp.Sessions, &wire.Session{
@@ -134,7 +136,7 @@ func (s *Server) Heartbeat(
 	// NoDemand tells the scaler that no function has unfinished calls.
 	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	// LockTaken tells the scaler that another scaler holds the leader lock.
+	// LockTaken tells the scaler that another scaler holds ScalerLock, and is thus the scalers' leader.
 	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.CheckAcquireLock(lock).Code == fsm.Conflict })
 	return connect.NewResponse(resp), nil
 }

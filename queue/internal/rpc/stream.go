@@ -26,8 +26,8 @@ func withAbortFunc(next http.Handler) http.Handler {
 	})
 }
 
-// Deliver serves the stream on which the leader assigns attempts of async calls to an edge (DeliverDown) and
-// the edge reports their results (DeliverUp). The dispatcher does the work.
+// Deliver serves the stream between the leader and an edge (a proxy node). The leader assigns attempts of
+// async calls in DeliverDown messages, and the edge reports their results in DeliverUp messages.
 func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
 	abort, ok := ctx.Value(abortFuncKey{}).(func())
 	if !ok {
@@ -39,8 +39,8 @@ func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.De
 	return nil
 }
 
-// Pull streams this node's copy of the function table, which lists the functions and their replicas. Records
-// that the requester already has may be omitted.
+// Pull streams this node's copy of the function table, which lists the functions and their replicas. The
+// request's Since describes the requester's copy, so that records which it already has may be omitted.
 func (s *Server) Pull(
 	_ context.Context, r *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
 ) error {

@@ -23,15 +23,16 @@ func (s *State) Get(t wire.DataTable, key string, nowMs int64) (Item, bool) {
 
 // FileMetadata returns the content type and the name of a file item.
 func (it *Item) FileMetadata() (contentType, name string) {
-	// Inline is the short text that an item keeps in memory.
+	// For a file, the item's Inline text holds the content type, a newline and the name.
 	contentType, name, _ = strings.Cut(it.Inline, "\n")
 	return contentType, name
 }
 
 // List yields the unexpired IDs in a namespace that start with prefix and sort later than afterID, each with
-// its expiry time.
+// its expiry time (0 if it never expires).
 func (s *State) List(t wire.DataTable, namespace, prefix, afterID string, nowMs int64) iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
+		// A key is the namespace, a zero byte and the ID. afterID+"\x00" is the first string after afterID.
 		keyPrefix := []byte(Key(namespace, prefix))
 		for r := range s.indexes[t].recordsFrom(Key(namespace, max(prefix, afterID+"\x00"))) {
 			if !bytes.HasPrefix(r.key(), keyPrefix) {
@@ -71,8 +72,8 @@ func (s *State) NextReclaimTime() (atMs int64, ok bool) {
 	return atMs, atMs != neverExpires
 }
 
-// NextExpiry returns the earliest time at which an expire command has something to remove. ok is false if
-// nothing will expire.
+// NextExpiry returns the earliest expiry time in any table, including the internal ones such as that of
+// idempotency keys. ok is false if nothing will expire.
 func (s *State) NextExpiry() (atMs int64, ok bool) {
 	atMs = neverExpires
 	for t := range s.indexes {
@@ -112,6 +113,7 @@ type ExpiringItem struct {
 // ExpiringSoon returns up to maxItems items that expire after nowMs, earliest first.
 func (s *State) ExpiringSoon(maxItems int, nowMs int64) []ExpiringItem {
 	earliestItems := make([]ExpiringItem, 0, maxItems+1)
+	// expiringBy reads cutoffMs through a pointer, so lowering it once the list is full skips later expiries.
 	cutoffMs := int64(neverExpires - 1)
 	for t := tableSets; t <= tableFiles; t++ {
 		for r := range s.indexes[t].expiringBy(&cutoffMs) {

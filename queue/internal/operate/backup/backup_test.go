@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// encodeBackup returns a backup file with the header h. state stands in for a snapshot of the queue's state,
+// and its length must equal h.Size.
 func encodeBackup(t *testing.T, h Header, state []byte) []byte {
 	t.Helper()
 	var file bytes.Buffer

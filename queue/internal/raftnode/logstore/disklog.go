@@ -47,7 +47,8 @@ func (k *LogKind) UnmarshalText(text []byte) error {
 	}
 }
 
-// DiskLog is a node's Raft log and stable store, backed by raft.db and, usually, segment files.
+// DiskLog stores a node's Raft log entries (LogStore) and its term and vote (StableStore), in raft.db and,
+// usually, segment files.
 type DiskLog struct {
 	raft.LogStore
 	raft.StableStore
@@ -165,8 +166,8 @@ func migrateToSegments(src *raftboltdb.BoltStore, dst segmentLog) error {
 	return src.DeleteRange(first, last)
 }
 
-// newestSegmentStore keeps the first index of the newest segment in raft.db, so that a lost segment is
-// detected.
+// newestSegmentStore keeps the first index of the newest segment in raft.db. Without this record, a log that
+// had lost its newest segment file would just look shorter.
 type newestSegmentStore struct{ bolt *raftboltdb.BoltStore }
 
 var keyNewestSegment = []byte("NewestSegment")
@@ -201,7 +202,7 @@ func (s segmentLog) LastIndex() (uint64, error) {
 }
 
 // entryHeaderSize is the size of an entry's header: term (8 bytes), append time (8), type (1) and length of
-// the extensions (4).
+// raft.Log.Extensions (4). The extensions and the data follow the header.
 const entryHeaderSize = 21
 
 // GetLog implements raft.LogStore.
@@ -238,6 +239,7 @@ func (s segmentLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+	// Each record is a list of byte slices, which Append concatenates.
 	records := make([][][]byte, len(logs))
 	headers := make([]byte, 0, len(logs)*entryHeaderSize)
 	for i, l := range logs {
@@ -258,7 +260,8 @@ func (s segmentLog) StoreLogs(logs []*raft.Log) error {
 	return s.log.Append(logs[0].Index, records)
 }
 
-// DeleteRange implements raft.LogStore. Raft deletes only at the ends.
+// DeleteRange implements raft.LogStore. The range must include the oldest or the newest entry, as Raft's
+// ranges always do.
 func (s segmentLog) DeleteRange(first, last uint64) error {
 	oldestIndex, newestIndex := s.log.Bounds()
 	switch {

@@ -23,6 +23,7 @@ func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 			if random.IntN(4) == 0 {
 				value = nil
 			}
+			// The value's position in the Raft log plays no part in this test.
 			seqs.put(seq, value, fsm.LogLocation{})
 			want[seq] = value
 			probe := random.Uint64N(seqRange)

@@ -66,8 +66,9 @@ func reuseSpare(spare spareFile, dir string, firstIndex uint64, size int64) (_ *
 	return s, syncDir(dir)
 }
 
-// trimTail removes old data after the last record of a reused segment, before the next segment is started.
-// Only the newest segment may have anything but zeros there.
+// trimTail truncates a reused segment after its last record, before the next segment is started. A reused
+// file still has data from its previous use there, which is allowed only in the newest segment: in all
+// others, only zeros may follow the last record.
 func (s *segment) trimTail() error {
 	if !s.reused || s.fileSize == s.endOffset {
 		return nil
@@ -83,8 +84,8 @@ func (s *segment) trimTail() error {
 }
 
 // padToPage extends b, which is about to be written after the last record (at endOffset), with zeros to a
-// page boundary if the file is reused. Otherwise the kernel would first have to read the rest of the last
-// page. b must have enough capacity.
+// page boundary if the file is reused. Such a file has old data on disk, so a write that covered only part of
+// a page would make the kernel read that page first. b must have enough capacity.
 func (s *segment) padToPage(b []byte) []byte {
 	if !s.reused {
 		return b
