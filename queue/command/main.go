@@ -30,13 +30,14 @@ operating a cluster (docs/operations.md; each explains itself with --help):
 
 `
 
-// memProfileRate is the average number of bytes allocated between samples of the heap profile. A log entry is
-// about 256 KiB, so at Go's default of 512 KiB every second entry would be sampled, which costs 1% of a busy
-// node's CPU time.
+// memProfileRate is the average number of bytes allocated between samples of the heap profile. A busy node's
+// Raft log entries are about 256 KiB each, so at Go's default of 512 KiB every second entry would be sampled,
+// which costs 1% of its CPU time.
 const memProfileRate = 8 << 20
 
-// queueProgram describes the program to the shared command-line runner. Surface lists the public interfaces
-// for compatibility checks. Log and Admin select the log settings and the address of the admin listener.
+// queueProgram describes the program to the shared command-line runner. The Surface function lists the
+// program's public interfaces, such as routes and metrics, so that incompatible changes can be detected. Log
+// and Admin select the log settings and the address of the admin listener.
 var queueProgram = program.Program[Config]{
 	Name: "queue", Usage: usage + operate.Usage(), Run: runNode, Commands: subcommands(), Surface: publicInterface,
 	Log:   func(c *Config) *settings.Log { return &c.Log },
@@ -60,8 +61,9 @@ func subcommands() map[string]func(context.Context, []string, program.Terminal) 
 	return byName
 }
 
-// runRejoin resets a data directory that the node refuses to start from, because it is lost, damaged or an
-// older copy. At the next start, the node gets a fresh copy of the state from the leader.
+// runRejoin resets a data directory that the node refuses to start from, because its data is lost, damaged or
+// older than what the node once stored. At the next start, the node gets a fresh copy of the state from the
+// leader. The only argument is the installation ID, which identifies the cluster.
 func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
 		return program.UsageErrorf(

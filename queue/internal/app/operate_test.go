@@ -131,7 +131,7 @@ func exitCode(err error) int {
 	return 1
 }
 
-// submitCalls enqueues n calls at the current leader and returns their IDs.
+// submitCalls enqueues n async calls to a function named "f" at the current leader, and returns their IDs.
 func (c *cluster) submitCalls(n int) (ids [][]byte) {
 	c.t.Helper()
 	for range n {
@@ -151,6 +151,7 @@ func (c *cluster) submitCalls(n int) (ids [][]byte) {
 func (c *cluster) retryOnLeader(step func(wireconnect.QueueServiceClient) (bool, error)) {
 	c.t.Helper()
 	c.eventually("a response from the leader", func() bool {
+		// The client authenticates as an edge (a proxy process).
 		ok, err := step(c.clientAs("edge", c.waitForLeader()))
 		if err != nil && connect.CodeOf(err) != connect.CodeUnavailable {
 			c.t.Fatal(err)
@@ -203,7 +204,7 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 		t.Errorf("a node that waits is ready, or does not say for what it waits: %v", err)
 	}
 	c.startJoiningNode("queue-2")
-	// add and remove refuse to leave an even number of voters.
+	// The add and remove subcommands refuse to leave an even number of voters.
 	if _, err := c.runCommand("add", "queue-1"); exitCode(err) != operate.ExitUsage {
 		t.Errorf("two voters: %v", err)
 	}
@@ -226,7 +227,8 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.eventually("a mesh of five", func() bool {
 		return len(c.nodeByName("queue-0").busServer.Peers()) == 4 && len(c.nodeByName("queue-4").busServer.Peers()) == 4
 	})
-	// "leader" appears in the summary line and as the role of the fifth node.
+	// The output gives four nodes the role "voter" and one the role "leader". The summary line has a second
+	// "leader".
 	if out := c.mustRunCommand("status"); strings.Count(out, "voter") != 4 || strings.Count(out, "leader") != 2 {
 		t.Errorf("status: %s", out)
 	}
@@ -277,7 +279,7 @@ func TestReplacedMembershipSurvivesRestart(t *testing.T) {
 	c.mustRunCommand("replace", stoppedNode.config.Name, "queue-3")
 	oldLeader := c.waitForLeader().config.Name
 	c.startJoiningNode("queue-4")
-	c.mustRunCommand("replace", oldLeader, "queue-4") // the leader
+	c.mustRunCommand("replace", oldLeader, "queue-4") // the leader can be replaced too
 	remainingVoters := c.voterNames()
 	if len(remainingVoters) != 3 || !slices.Contains(remainingVoters, "queue-3") ||
 		!slices.Contains(remainingVoters, "queue-4") ||
@@ -287,8 +289,8 @@ func TestReplacedMembershipSurvivesRestart(t *testing.T) {
 	c.stopNode(c.nodeByName(oldLeader))
 	ids = append(ids, c.submitCalls(10)...)
 
-	// Restart with the original QUEUE_MEMBERS. The Raft log supplies the membership, including the addresses
-	// that the list lacks.
+	// Restart the voters, the founding one with the member list (QUEUE_MEMBERS) of its first start. The Raft
+	// log supplies the current membership, including the addresses that this list lacks.
 	for _, name := range remainingVoters {
 		r := c.nodeByName(name)
 		c.stopNode(r)
@@ -315,7 +317,7 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.submitCalls(1)
-	// Addresses for Raft, the API and the bus, on which nothing listens.
+	// Addresses for Raft, the API and the routes between message buses, on which nothing listens.
 	addresses := testkit.FreeAddresses(t, 3)
 	// Add a member whose node is never started.
 	c.members = append(c.members, Member{
@@ -364,7 +366,7 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	var hash uint64
 	c.waitForLeader().node.View(func(m *fsm.Machine) { hash = m.Hash() })
 	out := c.mustRunCommand("inspect", file)
-	// inspect prints a row per function, and f has 30 calls.
+	// inspect prints a row per function. The row of "f" must show its 30 calls.
 	if !strings.Contains(out, fmt.Sprintf("hash %016x", hash)) || !regexp.MustCompile(`(?m)^f +30 `).MatchString(out) {
 		t.Errorf("inspect: %s", out)
 	}
@@ -396,6 +398,8 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	liveSettings := operate.Settings{
 		Name: runningConfig.Name, DataDir: runningConfig.DataDir, Members: runningConfig.raftMembers(),
 	}
+	// --move-aside moves the existing data into a before-restore-* subdirectory, instead of refusing to
+	// restore.
 	if _, err := c.runCommandWithSettings(liveSettings, "restore", "--move-aside", file); err == nil ||
 		!strings.Contains(err.Error(), "running node") {
 		t.Errorf("restoring into the directory of a running node: %v", err)

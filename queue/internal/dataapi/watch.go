@@ -13,9 +13,9 @@ import (
 // maxLongPolls limits the requests that wait for a change.
 const maxLongPolls = 10_000
 
-// awaitChange waits until the item under key differs from lastSeen or expires, or until the deadline. It
-// returns the current item, which may be unchanged. If there is none, it returns the zero Item, whose ETag is
-// 0.
+// awaitChange waits until the item (a stored value or file) under key differs from lastSeen or expires, or
+// until the deadline. Items are compared by ETag, their version number. It returns the current item, which
+// may be unchanged. If there is none, it returns the zero Item, whose ETag is 0.
 func (s *Service) awaitChange(
 	ctx context.Context, key datafsm.ItemKey, lastSeen *datafsm.Item, deadline time.Time,
 ) (datafsm.Item, error) {
@@ -36,8 +36,9 @@ func (s *Service) awaitChange(
 	defer timer.Stop()
 	select {
 	case <-changed:
-		// A write that this node has applied is committed, so it can be returned without a read barrier,
-		// which confirms that this node's state is up to date.
+		// A read normally needs a read barrier, which confirms that this node's state is up to date. A new
+		// version of the item can be returned without one, because a write that this node has applied is
+		// committed.
 		if current := s.getItem(key); current.ETag != lastSeen.ETag && current.ETag != 0 {
 			return current, nil
 		}
@@ -103,6 +104,8 @@ func (w *watchSet) wake(key datafsm.ItemKey) {
 	}
 }
 
+// wakeAll notifies every long poll, whether or not its item has changed, as when this node loses the
+// leadership.
 func (w *watchSet) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -8,13 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Reservation holds a concurrency slot for a call while the call is being accepted. It lets the Grant
-// command, which starts the first attempt, go into the same log entry as the Accept command. The attempt is
-// made by the edge that submitted the call and still has the payload in memory.
-// Dispatcher.CompleteReservation must be called exactly once for each Reservation.
+// Reservation holds a concurrency slot of a replica for an async call while the call is being accepted. It
+// lets the Grant command, which starts the first attempt, go into the same Raft log entry as the Accept
+// command, which stores the call. The attempt is made by the edge (proxy process) that submitted the call and
+// still has the payload in memory. Dispatcher.CompleteReservation must be called exactly once for each
+// Reservation.
 type Reservation struct {
-	// assigner is the leader's scheduling state in which the slot was reserved. Each leadership has a new
-	// one.
+	// assigner is the leader's scheduling state in which the slot was reserved. It is replaced whenever the
+	// node becomes the leader again.
 	assigner *assigner
 	*pendingGrant
 }
@@ -46,17 +47,19 @@ func (r *Reservation) GrantCommand() raftcmd.Grant {
 func (d *Dispatcher) CompleteReservation(r *Reservation, grantResult *fsm.Result) (grant *wire.Grant) {
 	d.withAssigner(r.assigner, func(now time.Time) {
 		if grantResult == nil || grantResult.Code != fsm.OK {
-			// The call has a sequence number only if its Accept was applied, and only then must it be
-			// requeued.
+			// The second argument says whether to requeue the call, which is needed only if its Accept was
+			// applied. The assigner sets r.seq, the call's sequence number, when that happens.
 			r.assigner.rollBackGrant(r.pendingGrant, r.seq != 0)
 			return
 		}
-		// For a Grant command, IssuedID is the attempt's fencing token.
+		// For a Grant command, IssuedID is the attempt's fencing token. A direct grant is one that is sent in
+		// the response to the call's submission.
 		grant = r.assigner.issueDirectGrant(r.id, grantResult.IssuedID, now)
 		if grant != nil {
 			d.directGrantCount++
 		}
 	})
+	// Signal that the assigner may have new commands to propose.
 	d.wakeProposer.Send()
 	return grant
 }

@@ -34,7 +34,7 @@ func (l *callList) remove(c *call) {
 	l.length--
 }
 
-// all yields a snapshot (Call) of each call, from first to last.
+// all yields a copy of each call as the exported type Call, from first to last.
 func (l *callList) all() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for c := l.first; c != nil; c = c.next {

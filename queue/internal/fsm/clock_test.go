@@ -6,8 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// After the clock is set back, due times and idempotency keys keep their values, but the time of the last
-// activity is lowered so that new activity is recorded again.
+// After the state machine's clock is set back, delayed calls keep their due times and idempotency keys stay
+// valid. But a function's last activity is lowered to the new time: only later activity is recorded, so a
+// time in the future would hide all new activity.
 func TestRewindClockKeepsDeadlinesAndLowersLastActivity(t *testing.T) {
 	t.Parallel()
 	const correctMs, aheadMs = int64(1e12), int64(2e12)

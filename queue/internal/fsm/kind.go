@@ -9,10 +9,12 @@ import (
 // MaxKind is the highest number that a kind may have.
 const MaxKind = 63
 
-// Kind describes a pluggable state machine that is replicated together with the calls, such as jobs or
-// key-value data. Each kind has its own package, which defines its commands, their effect on its state, its
-// records and its cleanup rules. The Machine writes the records, includes them in the state hash, and loads
-// them after a restart, a snapshot or a restored backup. docs/extending.md shows how to add a kind.
+// Kind describes a pluggable state machine, such as that of jobs or of key-value data. The Machine, which
+// itself holds the queued async calls, hosts the kinds, so all share one Raft log. Each kind has its own
+// package, which defines its commands, their effect on its state, its records (stored key-value pairs) and
+// its cleanup rules. The Machine writes the records, includes them in the state hash by which nodes compare
+// their states, and loads them after a restart, a snapshot or a restored backup. docs/extending.md shows how
+// to add a kind.
 type Kind struct {
 	// Number identifies the kind in the Raft log and in the store. It ranges from 1 to MaxKind, and must
 	// never be changed or reused.
@@ -99,7 +101,8 @@ func (e *Entry) DeleteWithValue(key, value []byte) {
 	e.Delete(key)
 }
 
-// NextSeq allocates a sequence number that is higher than all previous ones.
+// NextSeq allocates a sequence number that is higher than all previous ones. Calls and all kinds share the
+// counter.
 func (e *Entry) NextSeq() uint64 {
 	e.applier.Machine.lastSeq++
 	return e.applier.lastSeq
@@ -111,7 +114,7 @@ func (e *Entry) PutPart(seq uint64, number uint32, part []byte) {
 	e.applier.putRecord(BucketPayload, PartKey(seq, number), part)
 }
 
-// DeleteParts removes the parts that PutPart has stored.
+// DeleteParts removes the parts that PutPart has stored under seq. parts is how many there are.
 func (e *Entry) DeleteParts(seq uint64, parts uint32) { e.applier.removeParts(seq, parts) }
 
 // storeKey prefixes key with the kind's number, which keeps the keys of different kinds apart.
@@ -119,8 +122,9 @@ func (e *Entry) storeKey(key []byte) []byte {
 	return append(append(make([]byte, 0, 1+len(key)), e.kindNumber), key...)
 }
 
-// PutPayload stores a copy of data that the kind does not keep in memory, and returns its sequence number.
-// The kind must save that number in a record, to read the data later with raftnode.Node.Payload.
+// PutPayload stores a copy of payload under a new sequence number, which it returns. It is meant for data
+// that the kind does not keep in memory. The kind must save the number in a record, to read the data later
+// with raftnode.Node.Payload.
 func (e *Entry) PutPayload(payload []byte) (seq uint64) {
 	a := e.applier
 	a.Machine.lastSeq++
@@ -198,8 +202,8 @@ func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	return k.state.Apply(&Entry{applier: a, kindNumber: kindCommand.Kind}, kindCommand.Body), true
 }
 
-// loadKindRecord passes the stored record in o to the kind that wrote it. handled is false if the record is
-// not in BucketKindRecords.
+// loadKindRecord passes a stored record, given as the store operation o (bucket, key and value), to the kind
+// that wrote it. handled is false if the record is not in BucketKindRecords.
 func loadKindRecord(m *Machine, o Op) (handled bool, err error) {
 	if o.Bucket != BucketKindRecords {
 		return false, nil

@@ -12,7 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxScheduleSeries limits how many schedules get their own series. Later ones are omitted.
+// maxScheduleSeries limits how many job schedules get their own time series. Schedules beyond the limit are
+// omitted.
 const maxScheduleSeries = 1_000
 
 func newJobDesc(name, help string) *prometheus.Desc {
@@ -64,8 +65,8 @@ type runCounts struct {
 }
 
 // scheduleSnapshot is a copy of the state of one schedule. lastSuccessEndUnixMs is when its latest successful
-// run ended, or 0 if there was none. lastSuccessDueUnixMs is the time for which that run was scheduled, or
-// else the time at which the schedule started.
+// run ended, and lastSuccessDueUnixMs is the time for which that run was scheduled. If no run has succeeded,
+// the former is 0 and the latter is the time at which the schedule took effect.
 type scheduleSnapshot struct {
 	job, id                                    string
 	definition                                 []byte // the job.Schedule, encoded as JSON
@@ -124,8 +125,8 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 			continue // not expected, because the definition was validated before it was stored
 		}
 		overdueSeconds := 0.0
-		// Check validates the schedule and returns its parsed cron expression, whose text is
-		// schedule.Schedule.
+		// Check validates the schedule and returns its cron expression in parsed form. The field
+		// schedule.Schedule, used as a label below, is the same expression as text.
 		if cronSchedule, err := schedule.Check(); err == nil && !sched.isLastRunActive {
 			if nextDueAt := cronSchedule.Next(time.UnixMilli(sched.lastSuccessDueUnixMs)); !nextDueAt.IsZero() {
 				overdueSeconds = max(0, now.Sub(nextDueAt).Seconds())

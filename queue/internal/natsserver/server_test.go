@@ -45,6 +45,7 @@ func (keys keyring) connect(t *testing.T, url string, r Role, extra ...nats.Opti
 	errs := make(chan error, 64)
 	c, err := nats.Connect(url, append(extra,
 		nats.Nkey(keys.publicKeys[r], keys.keyPairs[r].Sign),
+		// Each role receives replies under its own subject prefix.
 		nats.CustomInboxPrefix("_INBOX."+string(r)),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { errs <- err }),
 	)...)
@@ -88,7 +89,7 @@ func startCluster(t *testing.T, keys keyring) []*Server {
 
 // The scaler publishes function records, which describe one function each, on wire.SubjectRecord. They must
 // reach the edges on every server of the cluster.
-func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
+func TestMessagesReachEveryServerOfTheCluster(t *testing.T) {
 	t.Parallel()
 	keys := newKeyring(t)
 	servers := startCluster(t, keys)
@@ -128,6 +129,8 @@ func TestRolesMayUseOnlyTheirSubjects(t *testing.T) {
 	for _, rule := range subjectRules {
 		subjects = append(subjects, rule.subject)
 	}
+	// Add subjects outside the rules. ">" is the NATS wildcard, which can be subscribed to but not published
+	// to.
 	subjects = append(subjects, "slimfaas.>", ">", "$SYS.REQ.SERVER.PING", "_INBOX.>", "somebody.else")
 	for _, r := range Roles {
 		publishTo, subscribeTo := permissionsFor(r).Publish.Allow, permissionsFor(r).Subscribe.Allow
@@ -191,6 +194,7 @@ func TestInvalidCredentialsAreRejected(t *testing.T) {
 	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
 	otherKeys := newKeyring(t)
 	for name, option := range map[string]nats.Option{
+		// The timeout only stands in for an option that supplies credentials.
 		"no credentials":    nats.Timeout(2 * time.Second),
 		"password":          nats.UserInfo("edge", "edge"),
 		"unknown key":       nats.Nkey(otherKeys.publicKeys[RoleEdge], otherKeys.keyPairs[RoleEdge].Sign),

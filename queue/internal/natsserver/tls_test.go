@@ -17,10 +17,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// issueCertificate returns TLS files with a certificate for names that ca has signed.
+// issueCertificate returns TLS files with a certificate, signed by ca, for the given DNS names.
 func issueCertificate(t *testing.T, ca *tlsconf.Authority, names ...string) *tlsconf.Files {
 	t.Helper()
 	dir := t.TempDir()
+	// With a nil bundle of trusted CAs, the files trust only ca.
 	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
 		t.Fatal(err)
 	}
@@ -53,6 +54,8 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	t.Parallel()
 	// keys holds a NATS key pair for each client role.
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
+	// These are the names that a peer's certificate may have. The Server, Client and Mesh methods of
+	// tlsconf.Files each take such a list; Mesh returns a configuration for both dialing and listening.
 	memberNames := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
 	clientNames := tlsconf.Names("edge", "scaler")
 	// Routes are the connections between NATS servers.
@@ -98,6 +101,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 
 	edge, _ := keys.connect(t, first.URL(), RoleEdge,
 		nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst())
+	// Any subject to which an edge may publish would do.
 	if err := edge.Publish(wire.SubjectWake, []byte("x")); err != nil {
 		t.Error(err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // newProposal returns a proposal (commands that must share one Raft log entry) with commandCount empty
-// commands, which counts as sizeBytes large.
+// commands and a declared size of sizeBytes.
 func newProposal(commandCount, sizeBytes int) *proposal {
 	return &proposal{commands: make([][]byte, commandCount), sizeBytes: sizeBytes, result: make(chan proposalResult, 1)}
 }
@@ -60,7 +60,7 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 	}
 }
 
-func TestOnlyWaitingProposalCanBeWithdrawn(t *testing.T) {
+func TestOnlyQueuedProposalCanBeWithdrawn(t *testing.T) {
 	t.Parallel()
 	b := newBatcher(nil)
 	first, second := newProposal(1, 10), newProposal(1, 10)
@@ -122,8 +122,8 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	for range 40 {
 		growth.add(entry(10))
 	}
-	// Trailing entries are those that the log keeps after a snapshot. The argument is their total size in
-	// bytes.
+	// Trailing entries are those that the log keeps after a snapshot. The argument is how many bytes of them
+	// to keep, and the result is the corresponding number of entries.
 	if got := growth.resetAndCountTrailingEntries(250); got != 25 {
 		t.Fatalf("250 trailing bytes of 10-byte entries are %d entries", got)
 	}
@@ -133,6 +133,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	if !isSnapshotDue() {
 		t.Fatal("not due at the limit of entries")
 	}
+	// However few bytes are asked for, the log keeps enough entries to fill one AppendEntries request.
 	if got := growth.resetAndCountTrailingEntries(1); got != transport.MaxAppendEntries {
 		t.Fatalf("at least one message of entries is kept, got %d", got)
 	}

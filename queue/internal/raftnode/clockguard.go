@@ -46,6 +46,7 @@ type clockLease struct {
 // isValidAt reports whether the wall clock has kept pace with the monotonic clock since the lease was
 // granted.
 func (l clockLease) isValidAt(wallNow time.Time) bool {
+	// The two elapsed times may differ by up to clockTolerance.
 	return clocksAgree(wallNow.Sub(l.grantedAtWall), time.Since(l.grantedAtMonotonic))
 }
 
@@ -58,7 +59,8 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			break
 		}
 		if attempt > 0 {
-			// Sample the peers again: if all clocks have jumped together, only the old samples disagree.
+			// Sample the peers again. If all clocks have jumped together, the samples from before the jump
+			// make this node's clock look wrong, whereas fresh ones agree with it.
 			n.peers.sampleClocks(ctx)
 		}
 		// Round(0) strips the monotonic reading, so that differences use the wall clock.
@@ -66,6 +68,8 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			grantedAtWall: n.config.Clock().Round(0), grantedAtMonotonic: time.Now(), clockWasInDoubt: attempt > 0,
 		}
 		verdict := n.compareClocks()
+		// The tie-break applies when the clocks of a majority of voters are known (hasQuorumOfSamples), but
+		// no majority agrees on the time (hasTrustedMajority).
 		lease.tieBreakTimedOut = verdict.hasQuorumOfSamples && !verdict.hasTrustedMajority &&
 			time.Since(startedAt) > tieBreakTimeout
 		switch {
@@ -88,7 +92,8 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 	return clockLease{}, false
 }
 
-// allowsLeader reports whether the named node may lead, given the verdict and the outcome of the tie-break.
+// allowsLeader reports whether the named node may lead: either the verdict trusts its clock, or there is
+// still no majority and the tie-break has timed out.
 func (l clockLease) allowsLeader(v clockVerdict, name string) bool {
 	return v.allowsLeader(name) || l.tieBreakTimedOut && !v.hasTrustedMajority
 }

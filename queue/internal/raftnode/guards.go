@@ -18,12 +18,15 @@ const (
 )
 
 // watchWrites isolates the node while a disk write is stalled: it neither sends nor accepts Raft messages, as
-// if it were partitioned. A leader's main loop is stuck in the write and cannot transfer leadership, while
-// its heartbeats would prevent an election. Once it is isolated, the others elect a new leader, and this node
-// rejoins as a follower when the write returns.
+// if it were partitioned. Otherwise a stalled leader would stay in office: its Raft main loop is stuck in the
+// write and cannot transfer leadership, but other goroutines keep sending heartbeats, which prevent an
+// election. Once it is isolated, the others elect a new leader, and this node rejoins as a follower when the
+// write returns.
 func (n *Node) watchWrites() {
 	minIsolationDuration := 2 * n.config.ElectionTimeout // long enough for the others to elect a leader, if they can
 	var stalledSince time.Time
+	// Monitor calls the function repeatedly with the age of the oldest write in progress, or 0 if there is
+	// none. It does so more often while the function returns true.
 	n.writeWatch.Monitor(n.lifetime, n.config.WriteTimeout, func(oldestWriteAge time.Duration) (isStalled bool) {
 		switch stalled := oldestWriteAge > n.config.WriteTimeout; {
 		case stalled && stalledSince.IsZero():
@@ -34,6 +37,8 @@ func (n *Node) watchWrites() {
 				n.gate.isolated.Store(true)
 				n.leadership.stopLeading()
 			}
+		// The stall is over once no write is in progress, the others have had time for an election, and Raft
+		// has stepped down if this node was isolated as the leader.
 		case !stalled && !stalledSince.IsZero() && oldestWriteAge == 0 && time.Since(stalledSince) > minIsolationDuration &&
 			(!n.gate.isolated.Load() || n.raft.State() != raft.Leader):
 			n.log.Warn("writes to the data directory have resumed", "after", time.Since(stalledSince).String())

@@ -18,6 +18,8 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error)
 		checks := &sharedLeaderChecks{verify: func() error { return <-results }}
+		// Each call of joinNextCheck stands for a reader, and returns the check that the reader must wait
+		// for.
 		first := checks.joinNextCheck()
 		synctest.Wait() // the first check is under way
 		second, third := checks.joinNextCheck(), checks.joinNextCheck()
@@ -53,6 +55,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
 		diskLock := &diskLocks[openedNodes.Add(1)-1]
+		// Appends to the node's log block while the test holds diskLock.
 		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
 	})
 	// Wait until every node may vote.
@@ -82,9 +85,10 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	diskLocks[leaderIndex].Lock()
 	resume := sync.OnceFunc(diskLocks[leaderIndex].Unlock)
 	defer resume()
-	// Proposing any command makes the leader write to its stalled disk.
+	// Proposing any command, here call number 1 without a payload, makes the leader write to its stalled
+	// disk.
 	wg.Go(func() { _, _, _ = leader.Propose(ctx, acceptCallCommands(1, nil)) })
-	// Each reader times out twice, which takes two election timeouts.
+	// Wait until the 200 readers have timed out twice each on average, which takes two election timeouts.
 	eventually(t, "timeouts or an election", func() bool {
 		return timeouts.Load() >= 2*200 || follower.Leader() != leader.Name()
 	})

@@ -28,7 +28,8 @@ func pageSize(limit uint32) int {
 	return int(min(limit, httpapi.MaxPageSize))
 }
 
-// ListDeadLetters lists a function's dead letters (calls that failed permanently), newest first.
+// ListDeadLetters lists a function's dead letters (calls that failed permanently), newest first. Like the
+// other methods of leaderAPI, it serves the queue's HTTP API and works only on the leader.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
 		// A function's calls may be stored under a name other than the public one that operators use. found
@@ -82,7 +83,8 @@ func (s *Server) applyToDeadLetters(
 			}
 			selector.Function = cmp.Or(s.resolveStoredName(function), function)
 		}
-		// In the first batch, limit the selection to the dead letters that exist now.
+		// In the first batch, limit the selection to the dead letters that exist now. FinishOrder increases
+		// with each call that finishes, so the newest dead letter, which is yielded first, has the highest.
 		if selector.ID == (raftcmd.ID{}) && selector.MaxFinishOrder == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
 				calls, _ := m.DeadLettersOf(selector.Function, raftcmd.ID{})

@@ -1,8 +1,8 @@
 // Package worker implements the pluggable state machine (see fsm.Kind) that tracks workers: which workers are
 // registered at which edge (proxy process), and the functions that they serve. A worker is a process that
 // connects to an edge to receive calls, instead of being started by an orchestrator. Each worker and each
-// function is stored as one record. A function's record outlives its last worker, so that its stored calls
-// are kept.
+// function is stored as one record. A function's record outlives its last worker for a retention period, so
+// that the calls queued for the function are kept until a worker returns.
 package worker
 
 import (
@@ -25,8 +25,9 @@ var Kind = fsm.Kind{Number: 4, Name: "worker", Version: 1, New: func() fsm.KindS
 	return &State{workers: map[string]*wire.Worker{}, functions: map[string]*function{}}
 }}
 
-// These limits ensure that all records fit in one response to a scaler. They affect the results of commands,
-// so they are part of command version 1.
+// These limits ensure that all records fit in one response to a scaler, the process that publishes the
+// function table (the list of all functions) to the edges. All nodes must apply the same limits, so changing
+// them requires a new Kind.Version.
 const (
 	maxWorkers            = 50_000
 	maxTotalFunctionBytes = 12 << 20
@@ -65,6 +66,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
 	oldHashSum := s.hashSum
+	// The revision is a hash of all records. The journal notes it with each change that this command makes.
 	s.journal.beginCommand(s.revision())
 	defer func() {
 		if s.hashSum != oldHashSum {
@@ -94,8 +96,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	return fsm.Result{}
 }
 
-// workersOfSessions returns the sorted IDs of the workers that are registered through the given edge
-// sessions.
+// workersOfSessions returns the sorted IDs of the workers that are registered through the given sessions. A
+// session is an edge's registration with the queue, kept alive by heartbeats.
 func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 	if len(sessions) == 0 {
 		return nil
@@ -125,7 +127,7 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 	switch {
 	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasUnfinishedCalls):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name
-	// The fingerprint is equal for workers with the same configuration.
+	// The fingerprint identifies a worker's configuration, which all workers of a function must share.
 	case hasWorkers && !bytes.Equal(f.record.GetFingerprint(), requestedFunction.GetFingerprint()):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION) // differs from the other workers
 	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxTotalFunctionBytes:

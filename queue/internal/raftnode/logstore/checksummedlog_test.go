@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// A full disk is not fatal, unless the log also failed to undo the partial write.
+// A full disk is not fatal, unless the log also failed to undo the partial write (wal.ErrFailed). Any other
+// write error is fatal to the node.
 func TestWhichWriteErrorsAreFatal(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -31,8 +32,9 @@ func TestWhichWriteErrorsAreFatal(t *testing.T) {
 	}
 }
 
-// After truncating the log's tail, Raft's cached last entry is wrong until the next append. That append must
-// not fail, so on a full disk it may delete the ballast, a file that reserves space.
+// The Raft library caches the index and term of the last log entry. After it truncates the log's tail, that
+// cache is wrong until the next append succeeds. On a full disk, that append may therefore delete the
+// ballast, a file that reserves space.
 func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -43,10 +45,12 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// LogSegments selects the log format that keeps entries in segment files.
 	segments := openTestLog(t, dir, LogSegments)
 	defer segments.Close()
 	var fatalErr error
 	log := &ChecksummedLog{
+		// The disk is full for as long as the ballast exists.
 		file: fullDiskFile{segments, func() bool { return dataDisk.BallastBytes() > 0 }, diskFullErr},
 		disk: dataDisk, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: func(err error) { fatalErr = err },
 	}

@@ -25,8 +25,8 @@ type Gate interface {
 	CheckOutgoing(to raft.ServerID) error
 	// CheckCampaign returns an error if the given node must not be asked for its vote.
 	CheckCampaign(to raft.ServerID) error
-	// HandleStatusRequest responds to a pre-vote request for term 0. Raft never sends these; nodes use them to
-	// exchange status reports.
+	// HandleStatusRequest responds to a status request, by which nodes exchange status reports. It is encoded
+	// as a pre-vote request for term 0, which Raft itself never sends.
 	HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse
 	// IsMember reports whether the given node is in the latest membership.
 	IsMember(id raft.ServerID) bool
@@ -42,8 +42,8 @@ type GuardedTransport struct {
 	LogStore raft.LogStore
 	// Confirmations tracks the followers' acknowledgements of this node's leadership.
 	Confirmations Confirmations
-	// Pacer lowers the heartbeat rate while the leader is idle, and sends to all followers at once, to save
-	// CPU.
+	// Pacer saves CPU while the leader is idle: it lowers the heartbeat rate to TicksPerTimeout per election
+	// timeout, and makes the heartbeats to all followers go out together.
 	Pacer Pacer
 
 	lifetime        context.Context // done when the node stops
@@ -132,8 +132,8 @@ func (g *GuardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// IsRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
-// term.
+// IsRoutineHeartbeat reports whether a heartbeat of the given term changes neither this node's role
+// (follower, candidate or leader) nor its term.
 func (g *GuardedTransport) IsRoutineHeartbeat(term uint64) bool {
 	r := g.raft()
 	if r == nil {
@@ -165,15 +165,15 @@ func (g *GuardedTransport) RequestPreVote(
 
 // AppendEntries implements raft.Transport. It keeps redialing an unreachable member for which there are
 // entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
-// seconds would then respond to heartbeats at once but get its entries much later, when the next node may
-// already be down.
+// seconds would then respond to heartbeats at once but get its entries much later. In a rolling restart, the
+// next node may be down by then, and nothing could be committed.
 func (g *GuardedTransport) AppendEntries(
 	id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(req) {
 		g.Pacer.delayHeartbeat(g.lifetime, g.Confirmations.lastConfirmedAt(string(id), req.Term))
 	}
-	// If req is a full batch, add further entries from LogStore.
+	// If req has as many entries as the library puts into one request, add further ones from LogStore.
 	g.extendBatch(req)
 	for {
 		if err := g.gate.CheckOutgoing(id); err != nil {

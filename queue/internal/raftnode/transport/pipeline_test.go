@@ -9,8 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// After a rejection, Raft stops reading from the pipeline. The library's own pipeline then accepts two more
-// requests and blocks forever. guardedPipeline, which wraps it, must fail those requests instead.
+// After a follower has rejected an AppendEntries request, Raft stops reading responses from the pipeline. The
+// library's own pipeline then accepts two more requests and blocks forever. guardedPipeline, which wraps it,
+// must fail those requests instead.
 func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	t.Parallel()
 	newNetwork := func() *raft.NetworkTransport {
@@ -18,6 +19,7 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// plainAddresses makes the stream layer dial each Raft address as a simple host:port.
 		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &StreamLayer{
 				Listener: l, advertisedAddr: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},

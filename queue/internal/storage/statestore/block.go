@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// Payloads and call records are keyed by an increasing sequence number. Storing each small value under its
-// own bbolt key takes four times as long, so small values that are written together are packed into one bbolt
-// value, a block. Other values are stored standalone, under their own key.
+// Payloads and call records are keyed by an increasing sequence number. Small values that are written
+// together are packed into one bbolt value, a block, because writing each under its own key takes four times
+// as long. Other values are stored standalone, under their own key.
 //
 // Blocks have their own bucket, are keyed by their first sequence number, and never overlap. A second bucket
 // holds a bitmap of each block's live (not deleted) values; a block without a bitmap is entirely live. When
@@ -88,7 +88,8 @@ type seqValue struct {
 	logPosition fsm.LogLocation
 }
 
-// newBlock encodes values, which must be sorted by sequence number, as a block.
+// newBlock encodes values, which must be sorted by sequence number, as a block. The block's memory is
+// allocated from valueArena.
 func (l blockLayout) newBlock(values []seqValue, valueArena *arena) (key, value []byte) {
 	key = seqKey(values[0].seq)
 	size := blockCountSize + blockEntrySize*len(values) + checksumSize
@@ -161,7 +162,7 @@ func findSeq(n int, seq uint64, seqAt func(i int) uint64) (i int, ok bool) {
 	return i, i < n && seqAt(i) == seq
 }
 
-// seekAtOrBefore returns the last pair whose key is at most seq. The key is nil if there is none.
+// seekAtOrBefore returns the last key that is at most seq, and its value. The key is nil if there is none.
 func seekAtOrBefore(c *bbolt.Cursor, seq uint64) (key, value []byte) {
 	wantedKey := seqKey(seq)
 	key, value = c.Seek(wantedKey)
@@ -233,7 +234,8 @@ func (l blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
 	return verifyChecksum(l.bucket, key, b.storedValue(i))
 }
 
-// forEach verifies and yields every pair in key order, merging blocks and standalone values.
+// forEach yields every key and value in key order, merging blocks and standalone values. It verifies their
+// checksums.
 func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) error {
 	verifyAndYield := func(key, stored []byte) error {
 		value, err := verifyChecksum(l.bucket, key, stored)
@@ -293,13 +295,16 @@ func (w *writeTx) writeBlockBucket(layout blockLayout, values []seqValue) error 
 		}
 		nextBlockSeq = max(nextBlockSeq, lastRef.seq+1)
 	}
+	// From nextBlockSeq on, no sequence number is in a block or a reference. From nextUnusedSeq on, none is
+	// stored at all.
 	nextUnusedSeq := max(nextBlockSeq, seqAfterStandalone(standaloneBucket))
 	var deletedSeqs []uint64
 	var standalone, referenced []seqValue
 	packable := make([]seqValue, 0, len(values))
 	for _, item := range values {
 		if item.value == nil && item.seq < nextUnusedSeq || item.seq < nextBlockSeq {
-			// Remove the stored value if this deletes or replaces one. Higher numbers have never been stored.
+			// A deletion must remove the stored value, if there can be one. A replacement must remove it only
+			// from a block or a reference, because a standalone value is simply overwritten.
 			deletedSeqs = append(deletedSeqs, item.seq)
 		}
 		switch {
