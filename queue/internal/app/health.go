@@ -35,12 +35,14 @@ func (a *App) checkReady() error {
 	}
 	// Non-voting members count as members too.
 	isMember, _ := a.node.OwnMembership()
-	// A node may vote only once its data directory is known to be complete.
+	// A node may not vote while its data directory may lack data, such as when the directory is empty or is
+	// being refilled from the leader.
 	mayVote, noVoteReason := a.node.AdmissionStatus()
 	// sinceLeaderContact is negative if this node has never heard from a leader.
 	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {
 	case !mayVote:
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))
+	// With an empty member list, the node has not learned the membership yet, which is not a removal.
 	case !isMember && len(a.node.Members()) > 0:
 		errs = append(errs, errors.New("raft: no member any more: this node was removed and can be stopped"))
 	case a.node.Leader() == "":

@@ -15,7 +15,9 @@ import (
 
 func TestParseETags(t *testing.T) {
 	t.Parallel()
-	// Each expectation is: whether the header is *, the parsed ETags, and whether all values were valid.
+	// The keys are values of a header such as If-Match. Each expectation prints three things: whether the
+	// value is the wildcard *, the parsed ETags (which are numbers), and whether all ETags in the value were
+	// valid.
 	for line, want := range map[string]string{
 		`*`: "true [] true", `"17"`: "false [17] true", `W/"17", "18"`: "false [17 18] true", `17`: "false [17] true",
 		`"*"`: "false [] false", ``: "false [] false", `"abc", "4"`: "false [4] false", `"-1"`: "false [] false",
@@ -52,7 +54,8 @@ func FuzzParseWrite(f *testing.F) {
 	f.Add("POST", "a", "", "ttl=9223372036854775807", `"1"`, "text/plain", `attachment; filename="a b.txt"`)
 	f.Add("POST", "a", "incrbyfloat", "BY=1.5&ttl=%zz", `*`, "\xff", "filename=\xff\"")
 	f.Fuzz(func(t *testing.T, method, id, counterOp, query, tag, contentType, disposition string) {
-		// Count holds the name of a counter operation, such as "incr", or "" for other writes.
+		// Despite its name, the field DataRequest.Count is the name of a counter operation, such as "incr".
+		// It is "" for other writes.
 		r := (&Service{}).newRequest(&wire.DataRequest{
 			Method: method, Table: wire.DataTable_DATA_TABLE_FILES, Id: []byte(id), Count: counterOp, Query: []byte(query),
 			IfMatch: [][]byte{[]byte(tag)}, ContentType: []byte(contentType), ContentDisposition: []byte(disposition),

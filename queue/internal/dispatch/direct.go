@@ -14,8 +14,9 @@ import (
 // identifies its session with the queue.
 func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64, now time.Time) *pendingGrant {
 	edge := a.sessions[sessionID]
-	// The function table must be known, and no queue may have a call to start first. The edge must be
-	// connected and have capacity for another attempt (load is the number that it has been assigned).
+	// The function table (the list of deployed functions) must have been received, and no function may have a
+	// queued call that could start first. The edge must be connected and have capacity for another attempt;
+	// edge.load counts the attempts assigned to it.
 	if !a.tableSynced || len(a.runnableQueues) > 0 || edge == nil || edge.isExpiring || edge.stream == nil ||
 		edge.stream.closed ||
 		edge.load >= int(edge.capacity) {
@@ -32,7 +33,8 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64,
 	if !ok {
 		return nil
 	}
-	// A replica that is a worker is connected to one edge, which should get the call instead.
+	// A worker is a replica that opens a connection to one edge and receives its calls over it. If that is
+	// not the submitting edge, the call must take the usual way through the queue.
 	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != edge {
 		return nil
 	}
@@ -55,8 +57,9 @@ func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) 
 		return nil
 	}
 	if att.functionQueue.Spec == nil {
-		// The function has left the function table, and its name may now belong to another workload.
-		// Return the call to its queue without counting the attempt.
+		// A nil Spec means that the function has left the function table. Its name may since have been given
+		// to another workload, which must not receive this call. Return the call to its queue without
+		// counting the attempt.
 		a.finishAttempt(att, releasedResult("the workload has left the table"), now)
 		return nil
 	}

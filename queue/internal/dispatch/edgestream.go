@@ -6,12 +6,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// outboundItem is an item to send to an edge: either a ready message (wire.DeliverDown is any message from
-// the queue to an edge), or a grant, the permission to make an attempt. The payload of a granted call is read
-// just before it is sent.
+// outboundItem is an item to send to an edge (a proxy node). Exactly one of its fields is set.
 type outboundItem struct {
+	// message is sent as it is. DeliverDown is the type of all messages from the queue to an edge.
 	message *wire.DeliverDown
-	grant   *attempt
+	// grant is an attempt that the edge is told to make. Its message is built just before sending, when the
+	// call's payload is read.
+	grant *attempt
 }
 
 // maxOutboundItems is the maximum length of an edge's send queue, which holds both acknowledgements and

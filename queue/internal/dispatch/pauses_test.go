@@ -10,8 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pauseFor pauses a function for d and then resumes it, by committing the replica overrides that represent a
-// pause (see package hold). Halfway through, it calls duringPause and simulates a leader change.
+// pauseFor pauses a function for d and then resumes it. Halfway through, it calls duringPause and simulates a
+// leader change.
+//
+// The queue has no command for pauses. Package hold encodes them as overrides of a replica count, under
+// reserved function names, so pauseFor commits such overrides.
 func (fx *fixture) pauseFor(pausedName string, d time.Duration, duringPause func()) {
 	commitOverrides := func(ops ...*wire.Op) {
 		for _, op := range ops {
@@ -31,13 +34,14 @@ func (fx *fixture) pauseFor(pausedName string, d time.Duration, duringPause func
 	commitOverrides(hold.ResumeOps(hold.Pause{Subject: pausedName, Start: startMs})...)
 }
 
+// A call that is still queued at its maximum age (ExpireUnixMs) fails permanently, with the state fsm.Dead.
 func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 	t.Parallel()
 	// A pause may name the function with or without a namespace ("shop").
 	for _, pausedName := range []string{"f", "f.shop"} {
 		fx := newFixture(t)
-		// The numbers are the concurrency limits in total and per replica. No replica is ready, so calls stay
-		// queued.
+		// The arguments 1, 1 are the function's concurrency limits, in total and per replica. No ready
+		// replica is listed after them, so calls stay queued.
 		fx.setFunction("f", 1, 1)
 		fx.setFunction("other", 1, 1)
 		accept := func(function string) raftcmd.ID {

@@ -6,8 +6,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// numShards is the number of shards in an idTable. Shards grow independently, so that no single log entry
-// pays for growing the whole table.
+// numShards is the number of shards in an idTable. Shards grow independently, so that applying a Raft log
+// entry is never held up by rehashing the whole table.
 const numShards = 256
 
 // idTable is an open-addressing hash table that maps a call ID to a position in the backlog, the compact
@@ -15,7 +15,7 @@ const numShards = 256
 // position and a tag, which is 32 bits of the ID's hash, so the garbage collector has nothing to scan. The
 // IDs themselves are stored only in the backlog.
 type idTable struct {
-	seed   maphash.Seed // differs in each process; affects no output of the machine
+	seed   maphash.Seed // random; Machine's results do not depend on it
 	shards [numShards]shard
 }
 

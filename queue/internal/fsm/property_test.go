@@ -16,12 +16,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// After every Raft log entry of random commands, the following must hold:
+// TestRandomCommandsPreserveInvariants applies Raft log entries made of random commands. After each entry,
+// the following must hold:
 //   - the counters are balanced (every accepted or requeued call is counted in exactly one state), also after
-//     dead letters are requeued, purged or expired;
-//   - the store holds exactly the state, the payloads of unfinished calls and dead letters,
-//     the parts of bodies and uploads, and the retained responses;
-//   - no upload (a large body that arrives in parts before its call is accepted) outlives its session;
+//     dead letters (calls that failed permanently) are requeued, purged or expired;
+//   - the store (the persisted form of the Machine) holds the machine's records, the payloads of unfinished
+//     calls and dead letters, the parts of large bodies, the retained responses, and nothing else;
+//   - no upload (a large body that arrives in parts before its call is accepted) outlives the session of the
+//     client that sends it;
 //   - an idempotency key maps to the same call ID until it expires;
 //   - a machine loaded from the store behaves like the one that kept running;
 //   - applying commands one per entry gives the same result as batching them.
@@ -57,6 +59,8 @@ func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 	for index := uint64(1); index <= uint64(entryCount); index++ {
 		now += int64(g.IntN(1000))
 		b := g.randomBatch(now)
+		// Apply returns one result per command, the change notifications for watchers, and the writes to the
+		// store.
 		results, changes, ops := g.machine.Apply(index, b)
 		store.applyOps(ops)
 		if err := keys.check(g.machine, b, results); err != nil {
@@ -273,7 +277,8 @@ func checkInvariants(m *Machine, store memStore) error {
 	if err := checkUsage(m, store); err != nil {
 		return err
 	}
-	// gauges recounts the unfinished calls in each state, by function.
+	// gauges holds, by function, a fresh count of the unfinished calls in each state, to compare with the
+	// machine's counters.
 	gauges := map[string]*Counters{}
 	payloadCount := 0
 	isResponseConsistent := func(c Call) bool {

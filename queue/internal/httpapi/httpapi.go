@@ -1,10 +1,11 @@
-// Package httpapi implements the operator routes that the queue's leader serves itself: lists of calls, dead
-// letters (calls that failed permanently), statistics, the data summary and worker names. An edge (a proxy
-// node) authenticates the caller and forwards the HTTP request with the Ask RPC, as a wire.AskRequest. The
-// wire.AskResponse holds the HTTP response.
+// Package httpapi implements the HTTP routes for operators (the people who run SlimFaas) that the queue's
+// leader serves itself: lists of calls, dead letters (calls that failed permanently), statistics, a summary
+// of what the /data API stores, and worker names. An edge (a proxy node) authenticates the caller and
+// forwards the HTTP request with the Ask RPC, as a wire.AskRequest. The wire.AskResponse holds the HTTP
+// response.
 //
-// A worker is a replica that connects to an edge and registers under a function name. To redrive a dead
-// letter is to requeue it.
+// A worker is a process that connects to an edge to receive the calls of a function. A worker name is the
+// function name under which it registers. To redrive a dead letter is to requeue it.
 package httpapi
 
 import (
@@ -92,7 +93,7 @@ func Surface() (lines []string) {
 	return append(lines, surface.DescribeJSON("json GET /data/sets", []data.ListEntry{})...)
 }
 
-// routeError is an error that is sent to the caller as a problem response.
+// routeError is an error that is sent to the caller as a problem response (application/problem+json).
 type routeError struct {
 	problem.Problem
 	allow string // the Allow header of a 405
@@ -139,8 +140,9 @@ func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
 	handle := routes[req.GetMethod()+" "+path].handle
 	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
-	// Only operators may use these routes. The edge forwards any path below a function name, so an unknown
-	// path there is the caller's mistake and not a route of a newer release.
+	// Respond with 404 to a caller who is not an operator, and to an unknown path that continues after a
+	// function name. The edge forwards such paths without checking them, so they are the caller's mistake.
+	// Any other unknown route must come from an edge of a newer release.
 	case !req.GetOperator(), handle == nil && strings.Contains(path, "{}/"):
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
 			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")

@@ -28,13 +28,16 @@ type Resolver struct {
 	installNamespace      atomic.Pointer[string]   // the namespace in which SlimFaas is installed; may differ from home
 	lastWatchedNamespaces atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
-	mu                   sync.Mutex
-	workloadsByTableName map[string]string // name.namespace by function name, because a deletion record omits it
+	mu sync.Mutex
+	// workloadsByTableName maps each name in the function table to its workload (name.namespace). The record
+	// that announces a deletion has no workload, so ApplyTableChange finds it here.
+	workloadsByTableName map[string]string
 }
 
-// NewResolver returns a Resolver for a function table, the list of deployed functions that the leader of the
-// scalers publishes. digest returns that scaler's recent summary of the table, or nil. The summary names the
-// Kubernetes namespaces that the scaler watches for functions.
+// NewResolver returns a Resolver for a function table, the list of deployed functions. The table is published
+// by the leading scaler: the one elected among the processes that watch and scale workloads. digest returns
+// the summary that this scaler recently published along with the table, or nil. The Resolver uses only its
+// list of the Kubernetes namespaces that are watched for functions.
 func NewResolver(t *table.Table, digest func() *wire.TableDigest) *Resolver {
 	return &Resolver{table: t, latestTableDigest: digest, workloadsByTableName: map[string]string{}}
 }
@@ -206,8 +209,8 @@ func (r *Resolver) IsShortNameInInstallNamespace(name string) bool {
 }
 
 // StoredNameFromPublic is the inverse of PublicName. A name that is not in the function table is ambiguous,
-// since "a.b" may be a short name or name.namespace. The result is then the first of these two candidates
-// that has ever had a call in m. If neither has, the name is treated as a short name.
+// since "a.b" may be a short name or name.namespace. It is read as name.namespace only if m has counted calls
+// for that reading and none for the short name.
 func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) string {
 	r.LoadHomeNamespace(m)
 	home, ok := r.loadedHome()

@@ -8,7 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// insecureRoutesWarning is a nats-server warning that does not apply to our TLS configuration.
+// insecureRoutesWarning is a nats-server warning about routes, the connections between NATS servers. It does
+// not apply to our TLS configuration.
 const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. " +
 	"DO NOT USE IN PRODUCTION!"
 
@@ -23,7 +24,8 @@ type slogAdapter struct {
 // cause one warning per connection.
 func (a slogAdapter) warnRateLimited(format string, v ...any) {
 	text := fmt.Sprintf(format, v...)
-	// Ignore digits, since messages for different connections differ only in their number and address.
+	// Remove the digits from the limiter's key, so that messages that differ only in a connection ID or an IP
+	// address count as the same.
 	key := strings.Map(func(c rune) rune {
 		if c >= '0' && c <= '9' {
 			return -1

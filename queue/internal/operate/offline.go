@@ -54,7 +54,7 @@ type directoryReport struct {
 	LastLogIndex    uint64                  `json:"LastLog"`
 	LastLogTerm     uint64                  `json:"LogTerm"`
 	LogFileBytes    int64                   `json:"LogFileBytes"`
-	LogPayloadBytes int64                   `json:"LogPayloadBytes"` // call bodies stored only in the log
+	LogPayloadBytes int64                   `json:"LogPayloadBytes"` // call payloads not yet copied out of the log
 	Snapshots       []raftnode.SnapshotInfo `json:"Snapshots"`
 	Members         []raftnode.Member       `json:"Members"`
 	MembersIndex    uint64                  `json:"MembersIndex"` // log entry that set Members
@@ -137,8 +137,9 @@ func (inv *invocation) inspectDirectory(path string) (report *inspectReport, err
 			LastLogIndex: inspection.LastLogIndex,
 			LastLogTerm:  inspection.LastLogTerm, LogFileBytes: inspection.LogFileBytes,
 			LogPayloadBytes: inspection.LogPayloadBytes,
-			Snapshots:       append([]raftnode.SnapshotInfo{}, inspection.Snapshots...),
-			Members:         append([]raftnode.Member{}, inspection.Members...), MembersIndex: inspection.MembersIndex,
+			// Appending to an empty slice makes the JSON show [] instead of null.
+			Snapshots: append([]raftnode.SnapshotInfo{}, inspection.Snapshots...),
+			Members:   append([]raftnode.Member{}, inspection.Members...), MembersIndex: inspection.MembersIndex,
 		}
 		return nil
 	})

@@ -46,13 +46,13 @@ type proposalResult struct {
 type proposalState uint8
 
 const (
-	proposalQueued    proposalState = iota // waiting for a worker
+	proposalQueued    proposalState = iota // waiting for a runWorker goroutine
 	proposalSubmitted                      // passed to Raft; can no longer be withdrawn
 	proposalAbandoned                      // withdrawn by its caller, or rejected at shutdown
 )
 
-// batcher combines the commands of concurrent Propose calls into log entries. Each of its maxBatchesInFlight
-// workers commits one entry at a time.
+// batcher combines the commands of concurrent Propose calls into log entries. Its workers are
+// maxBatchesInFlight goroutines (see runWorker), each of which commits one entry at a time.
 type batcher struct {
 	node      *Node
 	workReady notify.Signal // the queue is not empty
@@ -88,13 +88,14 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	if len(commands) == 0 {
 		return nil, 0, nil
 	}
-	// A kind is a pluggable state machine. Its commands may be proposed only if every member knows it.
+	// The state machine has plug-ins, called kinds, with commands of their own. Such a command may be
+	// proposed only if every cluster member has its plug-in.
 	if err := n.checkKindsSupported(commands); err != nil {
 		return nil, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	// A node that was just elected does not serve as the leader immediately.
+	// A node that was just elected must first apply the entries of earlier terms. Wait until it has.
 	if err := n.awaitServing(ctx); err != nil {
 		return nil, 0, err
 	}

@@ -9,8 +9,11 @@ import (
 )
 
 // quotaChecker decides which new calls (raftcmd.Accept commands) of a batch fit within the queue's limits and
-// quotas. It counts the state machine's usage plus the batch so far, so two concurrent batches can exceed a
-// limit by their own size.
+// quotas. A limit applies to the whole queue. A quota is the share of a limit that one function, or all
+// anonymous external callers together, may use.
+//
+// The checker adds the batch to the usage that is already committed. It does not see other batches in flight,
+// so concurrent batches can together exceed a limit.
 type quotaChecker struct {
 	machine *fsm.Machine
 	config  *Config
@@ -40,7 +43,8 @@ func (su *submission) refuseOverQuota() {
 		for i, c := range su.commands {
 			// origins[i] tells which operations of the request command i came from.
 			if su.origins[i].reservation != nil && previousWasRefused {
-				// the command that would start the first attempt of the call that was just refused
+				// The previous command was a refused call. This one would start its first attempt, so drop it
+				// too, and free the concurrency slot reserved for that attempt.
 				su.releaseReservation(&su.origins[i])
 				continue
 			}
@@ -70,8 +74,9 @@ func (c *Config) quotaOf(limit uint64) uint64 {
 	return 0
 }
 
-// computeQuota returns the quota in calls, keys and bytes. The byte quota is a percentage of the space
-// available to calls, which is what they use already plus freeBytes.
+// computeQuota returns the quota in calls, idempotency keys and bytes. The byte quota is a percentage of the
+// space available to calls, which is what they use already plus freeBytes. That space counts as at least 1
+// byte, because 0 would mean no quota.
 func (a *quotaChecker) computeQuota(freeBytes int64) fsm.Usage {
 	quotaOf := a.config.quotaOf
 	return fsm.Usage{
@@ -114,8 +119,9 @@ func anonymousLimit(quota fsm.Usage) fsm.Usage {
 	}
 }
 
-// batchFitsAllLimits reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
-// call needs a check of its own.
+// batchFitsAllLimits reports whether the queue's total usage plus the whole batch stays within
+// MaxUnfinishedCalls and within the smallest quota, that of anonymous calls to one function. If so, as is
+// usual, no quota can be exceeded and no call needs a check of its own.
 func (a *quotaChecker) batchFitsAllLimits(commands []raftcmd.Command) bool {
 	fits := func(used, additional, limit uint64) bool { return limit == 0 || used+additional <= limit }
 	commandCount, bytes := uint64(len(commands)), uint64(0)
@@ -127,7 +133,8 @@ func (a *quotaChecker) batchFitsAllLimits(commands []raftcmd.Command) bool {
 		}
 	}
 	strictest := anonymousLimit(a.quota)
-	// A call's idempotency key can take two entries, if another caller uses the same key.
+	// Each call may add two to the key count: an idempotency key that another caller has already used is
+	// stored twice, once for the request and once for the new caller.
 	return fits(a.totalUsage.Calls, commandCount, a.config.MaxUnfinishedCalls) &&
 		fits(a.totalUsage.Calls, commandCount, strictest.Calls) &&
 		fits(a.totalUsage.Bytes, bytes, strictest.Bytes) && fits(a.totalUsage.Keys, 2*commandCount, strictest.Keys)

@@ -7,15 +7,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// principal is the caller of a request about jobs, as identified by the edge (proxy) that received it. The
-// kind CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY one with an API key. All
-// other kinds count as internal.
+// principal is the caller of a request about jobs (tasks that run to completion), as identified by the edge
+// (proxy) that received it. The kind CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY
+// an external caller with an API key. All other kinds count as internal.
 type principal struct {
-	kind           wire.CallerKind
-	namespaceScope *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
+	kind wire.CallerKind
+	// namespaceScope is set for a caller that is internal only in some Kubernetes namespaces, such as a
+	// replica that runs there. It lists those namespaces. If it is nil, kind applies in every namespace.
+	namespaceScope *wire.JobNeighbor
 }
 
-// principalOf returns the caller of a request. Neighbor is the protocol's name for the caller's namespaces.
+// principalOf returns the caller of a request. Neighbor is the protocol's name for principal.namespaceScope.
 func principalOf(request interface {
 	GetCallerKind() wire.CallerKind
 	GetNeighbor() *wire.JobNeighbor
@@ -35,8 +37,9 @@ func (p principal) classifyForJob(
 		jobConfig != nil && slices.Contains(p.namespaceScope.GetNamespaces(), jobConfig.GetNamespace()) {
 		return p.kind, true
 	}
-	// The caller belongs to other namespaces than the job, so it counts as external. Elsewhere is its kind
-	// outside its own namespaces, and LockedOut means that it has no access there at all.
+	// The job is not in one of the caller's namespaces, so the caller counts as external. GetElsewhere
+	// returns the caller's kind for such jobs. GetLockedOut reports that the edge requires an API key from
+	// external callers and that this caller sent none.
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
 	if p.namespaceScope.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
 		kind = p.namespaceScope.GetElsewhere()

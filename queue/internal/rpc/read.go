@@ -56,8 +56,8 @@ func (s *Server) loadRequest(c fsm.Call) []byte {
 const (
 	// requestPreviewBytes is how much of each request a list includes: enough for the method and most paths.
 	requestPreviewBytes = 2 << 10
-	// maxListReadBytes limits the request bytes that are read for one list. Further calls are listed without
-	// a preview.
+	// maxListReadBytes limits the total size of the stored requests that are read to build the previews of
+	// one list. Once it is reached, the remaining calls are listed without a preview.
 	maxListReadBytes = 32 << 20
 )
 
@@ -77,7 +77,8 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 	return wireCalls
 }
 
-// lookupCall confirms the leadership and returns the up-to-date call. ok is false if there is no such call.
+// lookupCall returns the call as of the latest commit. It first waits for a read barrier, which fails unless
+// this node is still the Raft leader. ok is false if there is no such call.
 func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -90,8 +91,10 @@ func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok 
 
 func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 	maxAttempts := c.MaxAttempts
+	// MaxAttempts is 0 until the call's first attempt. Until then, use the function's current configuration.
 	if maxAttempts == 0 {
-		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet, so use the current configuration
+		if e, ok := s.config.Names.Lookup(c.Function); ok {
+			// TimeoutRetries lists the delay before each retry.
 			maxAttempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}

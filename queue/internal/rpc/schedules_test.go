@@ -25,9 +25,10 @@ func newJobCatalog(t *testing.T, jobs map[string]job.Configuration) *wire.JobCon
 	return catalog
 }
 
-// fillScheduleDetails adds the job's defaults to each schedule, and sets Problem if the schedule can no
-// longer run. A schedule fires only after LastUnixMs, so a future value is its start time. Configured means
-// that the schedule is part of the job's configuration.
+// TestFillScheduleDetails checks that fillScheduleDetails adds the job's defaults to each schedule's JSON,
+// and sets Problem if the schedule can no longer run. A schedule fires only at times after its LastUnixMs, so
+// a LastUnixMs in the future is the schedule's start time. Configured marks a schedule that comes from the
+// job's configuration instead of from a caller.
 func TestFillScheduleDetails(t *testing.T) {
 	catalog := newJobCatalog(t, map[string]job.Configuration{
 		"daisy":                      {Image: "img:1", BackoffLimit: new(4), Visibility: job.Private},
@@ -71,8 +72,8 @@ func TestFillScheduleDetails(t *testing.T) {
 	}
 }
 
-// A new schedule that replaces a set of schedules is linked to the old schedule with the same cron expression
-// and time zone, so that it continues where that one stopped. In the result, 0 means no link.
+// When one set of schedules replaces another, a new schedule is linked (by its Replaces field) to an old one
+// with the same cron expression and time zone, so that it continues where the old one stopped.
 func TestNewScheduleReplacesOneWithSameTiming(t *testing.T) {
 	newSchedule := func(id byte, text string) *wire.JobSchedule {
 		return &wire.JobSchedule{Id: []byte{id}, Job: "daisy", Schedule: []byte(text)}
@@ -92,8 +93,11 @@ func TestNewScheduleReplacesOneWithSameTiming(t *testing.T) {
 	linkReplacedSchedules(newSchedules, existing)
 	var replacedIDs []byte
 	for _, schedule := range newSchedules {
+		// Take the one-byte ID in Replaces, or 0 if there is no link.
 		replacedIDs = append(replacedIDs, append(schedule.GetReplaces(), 0)[0])
 	}
+	// Schedule 4 replaces 3, and 5 replaces 2. The others have no link: 1 is in both sets, 6 has another
+	// time, no old schedule is left for 7, and 8 has its own start time.
 	if want := []byte{0, 3, 2, 0, 0, 0}; !bytes.Equal(replacedIDs, want) {
 		t.Errorf("replaced IDs are %v, want %v", replacedIDs, want)
 	}

@@ -68,7 +68,7 @@ func (s *Server) Submit(
 // command for that operation or store its refusal in results.
 type submission struct {
 	server                  *Server
-	role                    string // the client's role
+	role                    string // the calling program, such as edge or scaler
 	receivedAt              time.Time
 	results                 []*wire.OpResult // one per operation
 	commands                []raftcmd.Command
@@ -76,7 +76,7 @@ type submission struct {
 	isRejectionReasonCached bool
 	cachedRejectionReason   string // result of Node.CallRejectionReason
 
-	readBarrierDone bool // a read barrier has confirmed the leadership
+	readBarrierDone bool // Node.ReadBarrier has succeeded during this request
 
 	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
 	isLogFullReasonCached  bool
@@ -127,6 +127,7 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 			su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "session needs a kind")
 			break
 		}
+		// The incarnation distinguishes the restarts of a process that keeps its session name.
 		if su.checkName("session", o.GetName(), opIndex) && su.checkName("incarnation", o.GetIncarnation(), opIndex) &&
 			su.checkLength("address", o.GetAddress(), opIndex) {
 			if su.isSessionNameTaken(o) {
@@ -259,14 +260,16 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 	}
 	accept := raftcmd.Accept{ID: id, Function: storedName, Payload: payload, AcceptOptions: options, Body: body}
 	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
-		// every node can read the fields that describe the caller
+		// Set the fields that describe the caller only if every node can decode them. During a rolling
+		// upgrade, older nodes may not.
 		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
 		}
 	}
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
-	// A nonzero RunSession means that the submitting edge offers to make the first attempt itself.
+	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first
+	// attempt itself, and 0 otherwise.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
 		if reservation := su.server.config.Dispatcher.Reserve(id, storedName, a.GetRunSession()); reservation != nil {
 			su.addCommand(reservation.GrantCommand(), commandOrigin{firstOp: opIndex, reservation: reservation})
@@ -328,9 +331,10 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 	return options, ""
 }
 
-// stateClockUnixMs returns the time against which the state machine will compare delays and the expiry of
-// idempotency keys. The state machine has its own clock, which follows the timestamps in the Raft log. If a
-// previous leader's clock was ahead, that clock is later than the wall clock until the leader corrects it.
+// stateClockUnixMs returns the current time for computing delays and the expiry of idempotency keys: the
+// later of the wall clock and the state machine's clock, against which these times will be compared. The
+// state machine's clock follows the timestamps in the Raft log. It can therefore be ahead, if a previous
+// leader's wall clock was, until the current leader corrects it.
 func (su *submission) stateClockUnixMs() int64 {
 	if su.cachedStateClockUnixMs == 0 {
 		su.server.config.Node.View(func(m *fsm.Machine) {
@@ -362,8 +366,9 @@ func (su *submission) refuseIfDiskFull(id raftcmd.ID, opIndex, count int) bool {
 	return true
 }
 
-// addCallback adds the command that finishes the attempt a callback refers to. Before it reports that there
-// is no such attempt, it confirms the leadership with a read barrier.
+// addCallback adds the command that finishes the attempt a callback refers to. This node's state may be
+// stale, so if the attempt is not found, addCallback waits for a read barrier and looks again before it
+// refuses.
 func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex int) error {
 	id, ok := su.parseID(c.GetId(), opIndex, 1)
 	if !ok {
@@ -397,12 +402,15 @@ func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {
 		if !su.checkName("function", activity.GetFunction(), opIndex) {
 			return
 		}
+		// The cap of ten years keeps the conversion to a Duration from overflowing.
 		age := time.Duration(min(activity.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
 		list = append(list, raftcmd.Activity{Function: activity.GetFunction(), AtUnixMs: su.receivedAt.Add(-age).UnixMilli()})
 	}
 	su.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{firstOp: opIndex, opCount: 1})
 }
 
+// addScaleOverride adds the command that overrides a function's replica count for o.ForMs milliseconds, but
+// at most ten years.
 func (su *submission) addScaleOverride(o *wire.SetScale, opIndex int) {
 	if !su.checkName("function", o.GetFunction(), opIndex) {
 		return

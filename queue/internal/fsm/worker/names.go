@@ -11,17 +11,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The functions in this file help the leader to choose commands. They maintain one invariant: the calls
-// stored under a function name are meant for workers (processes that connect to an edge to receive calls) if
-// and only if the name has a record here. A record is therefore kept while it has stored calls, and is
-// removed as soon as an orchestrator's workload takes the name.
+// A worker is a process that connects to an edge (a proxy node) and registers under a function name to
+// receive calls. State keeps a record (wire.WorkerFunction) for each such name. A name is unused while no
+// worker is connected under it.
 //
-// A name is unused while no worker is connected under it.
+// The code in this file only reads State, to tell the Raft leader which records to delete. The calls stored
+// under a name go to workers if and only if the name has a record. A record must therefore stay while calls
+// are stored under its name, and must go as soon as a deployed workload (such as a Kubernetes Deployment)
+// takes that name.
 
 const (
-	// quotaBytesPerName converts the limit on unused names into a limit on bytes: a quota owner (see
-	// QuotaOwner) may keep this many bytes of records for each allowed name. Most records need about 600
-	// bytes.
+	// quotaBytesPerName converts the limit on the number of unused names (maxNames in Evictions) into a limit
+	// on bytes: a quota owner (see QuotaOwner) may keep this many bytes of records for each allowed name.
+	// Most records need about 600 bytes.
 	quotaBytesPerName = 1 << 10
 	// evictionHeadroomBytes is the space that is freed when all function records together have reached
 	// maxTotalFunctionBytes.

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// SnapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state itself
-	// is in the state store.
+	// SnapshotFile is the name of the file that holds the snapshot record, which is the metadata of the
+	// latest snapshot. The state itself is in the state store (package statestore), the state machine's
+	// database on disk.
 	SnapshotFile = "snapshot"
 	// snapshotRecordVersion is the format version of SnapshotFile.
 	snapshotRecordVersion = 1
@@ -32,9 +33,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // the log entries that the state already contains. Vault's Raft backend works the same way.
 type SnapshotStore struct {
 	dir string
-	// log keeps a checksum of the snapshot record (SnapshotFile) among its key-value pairs
-	// (raft.StableStore). Unlike the record's own Sum, it reveals a record that is missing or comes from an
-	// older copy of the directory.
+	// log is the Raft log, whose key-value store (raft.StableStore) holds a second checksum of the snapshot
+	// record. The checksum inside the record (snapshotRecord.Sum) detects only corruption. The second one
+	// also detects that SnapshotFile is missing or was restored from an older copy of the directory.
 	log *ChecksummedLog
 	// StateStore must be set before the SnapshotStore is passed to Raft. It is not a constructor argument,
 	// because opening the state store requires LatestIndex.
@@ -49,8 +50,8 @@ var (
 	_ raft.SnapshotSink  = (*snapshotSink)(nil)
 )
 
-// snapshotRecord is the content of SnapshotFile. A corrupt record cannot be ignored, because the log before
-// it is gone.
+// snapshotRecord is the content of SnapshotFile. A corrupt record cannot be ignored, because the log entries
+// up to the snapshot's index may have been deleted, so the node cannot start from the log alone.
 type snapshotRecord struct {
 	Version int             `json:"Version"`
 	Sum     uint32          `json:"Sum"` // CRC-32C of Meta
@@ -116,6 +117,7 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *s.latest
 	s.mu.Unlock()
+	// HasIncoming reports whether a snapshot received from the leader is waiting to be installed.
 	if s.StateStore.HasIncoming() {
 		// Raft opens a snapshot that it has just received in order to pass it to FSM.Restore, which installs
 		// the received file directly and reads nothing.
