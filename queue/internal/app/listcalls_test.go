@@ -10,10 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Operators must be able to list and cancel delayed calls, which can otherwise occupy the queue for 30 days.
+// Operators must be able to list and cancel delayed calls. A call may be delayed by up to 30 days
+// (wire.MaxDelay), and takes up space in the queue all that time.
 func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
+	// The client authenticates with the role of an edge, a proxy process.
 	client := c.clientAs("edge", c.waitForLeader())
 	withMaxDelay := func(a *wire.Accept) { a.DelayMs = uint64(wire.MaxDelay.Milliseconds()) }
 	// Alternate between queued and delayed calls, which the state machine stores separately.

@@ -16,7 +16,7 @@ import (
 func (a *App) openTLS() (err error) {
 	c := a.config
 	// The result is nil if the secrets directory has no certificates. Otherwise this node's certificate must
-	// contain both the queue role and the node's name.
+	// contain both the node's name and its role. A role names the type of process: queue, edge or scaler.
 	a.tlsFiles, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
 	if err != nil || a.tlsFiles != nil {
 		return err
@@ -40,9 +40,12 @@ func (a *App) openTLS() (err error) {
 	return errors.Join(errs...)
 }
 
-// linkTLSConfigs holds the TLS configuration of each internal link: the RPC API, clients of the embedded NATS
-// server (the bus), NATS routes between queue nodes, and requests that fetch the function table. Each accepts
-// only the peers that need that link. A nil configuration leaves the link unencrypted.
+// linkTLSConfigs holds the TLS configuration of each internal link. Each accepts only the peers that need
+// that link. A nil configuration leaves the link unencrypted.
+//   - api: the RPC API
+//   - busClients: clients of the embedded NATS server (the bus)
+//   - busRoutes: NATS connections between queue nodes
+//   - tablePull: this node's requests for the function table, the list of functions and their replicas
 type linkTLSConfigs struct {
 	api, busClients, busRoutes, tablePull *tls.Config
 }
@@ -61,8 +64,9 @@ func (a *App) tlsConfigs() linkTLSConfigs {
 	}
 }
 
-// memberNames returns the names of the configured members and of the members in the Raft log. A node that
-// waits to be added knows only the former, and a long-running node must accept members that were added later.
+// memberNames returns the names of the members in this node's settings and in the Raft configuration. Both
+// are needed: a node that waits to be added has no Raft configuration yet, and the settings lack members that
+// were added after this node started.
 func (a *App) memberNames() []string {
 	var names []string
 	for _, m := range a.config.Members {

@@ -7,9 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// uploadTracker times out uploads. An upload is a large request body that an edge (a proxy process) stores in
-// parts before it submits the call. It is normally dropped when its edge's session ends, but it would stay
-// forever if a live edge stopped sending parts.
+// uploadTracker times out uploads, on the Raft leader. An upload is a large request body that an edge (a
+// proxy process) stores in parts before it submits the call. An abandoned upload is normally dropped when the
+// edge's session with the queue ends. The timeout covers an edge that keeps its session but stops sending
+// parts.
 type uploadTracker struct {
 	byID         map[raftcmd.ID]*trackedUpload
 	idleTimeout  time.Duration    // an upload without a new part for this long is dropped
@@ -44,7 +45,7 @@ func (u *uploadTracker) onUploadChanged(upload fsm.Upload, now time.Time) {
 	u.byID[upload.ID] = &trackedUpload{Upload: upload, lastPartAt: now}
 }
 
-// tick adds timed-out uploads to the next proposal.
+// tick adds timed-out uploads to pendingDrops.
 func (u *uploadTracker) tick(now time.Time) {
 	if len(u.byID) == 0 || u.nextExpiryAt.After(now) {
 		return
@@ -63,9 +64,11 @@ func (u *uploadTracker) tick(now time.Time) {
 	}
 }
 
-// takeDrops returns up to limit DropUpload commands for the next batch, and the uploads that they drop, for
-// requeueDrops. An upload is spared if another part arrives between its timeout and the drop: the command
-// carries the log index of the latest part, which then no longer matches.
+// takeDrops returns up to limit DropUpload commands for the next batch to be proposed to Raft. It also
+// returns the affected uploads, which the caller passes to requeueDrops if the proposal fails.
+//
+// Each command carries the log index of the upload's latest part. If another part arrives first, that index
+// no longer matches, and the state machine keeps the upload.
 func (u *uploadTracker) takeDrops(limit int) (drops []*trackedUpload, commands []raftcmd.Command) {
 	n := min(len(u.pendingDrops), limit)
 	for _, upload := range u.pendingDrops[:n] {

@@ -32,7 +32,8 @@ type chunk struct {
 	remainingCount int // number of calls not yet removed
 }
 
-// compactCall is the pointer-free form of a call in the backlog. seq is 0 once the call is removed.
+// compactCall is the pointer-free form of a call in the backlog. seq is the sequence number that the call got
+// when it was accepted, or 0 once the call is removed.
 type compactCall struct {
 	id                 raftcmd.ID
 	seq                uint64
@@ -41,8 +42,8 @@ type compactCall struct {
 	sizeAndExternalBit uint32 // payload size, combined with externalBit
 }
 
-// externalBit is set in compactCall.sizeAndExternalBit for a call from an external caller. No payload is
-// large enough to need this bit.
+// externalBit is set in compactCall.sizeAndExternalBit for a call from an external caller without an API key.
+// No payload is large enough to need this bit.
 const externalBit = 1 << 31
 
 func (c *compactCall) isExternal() bool { return c.sizeAndExternalBit&externalBit != 0 }
@@ -163,6 +164,8 @@ func (m *Machine) expandCall(compact compactCall) *call {
 // moveToBacklog moves c into the backlog if it has not changed since it was accepted. The caller must not use
 // c afterwards, because its memory may be reused.
 func (m *Machine) moveToBacklog(c *call) {
+	// The backlog is ordered by sequence number and only appends, so an older call cannot enter or return to
+	// it.
 	if c.seq <= m.backlog.lastSeq || !c.fitsCompactCall() {
 		return
 	}

@@ -22,6 +22,8 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if cmd.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}
+	// A large request body is stored in parts beforehand, as an upload. bodyUpload is nil if the call has
+	// none, and rejection is set if the upload is missing or does not match cmd.
 	bodyUpload, rejection := a.uploadFor(cmd)
 	if rejection != nil && !a.IsDuplicate(cmd) { // a duplicate is reported as such even if its upload is gone
 		return *rejection
@@ -54,7 +56,8 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if payload == nil {
 		payload = []byte{} // a nil value would delete the key
 	}
-	// The key is the call's sequence number, encoded in a shared buffer (the arena) to save an allocation.
+	// The payload's key is the call's sequence number. arenaNumberKey encodes it in a shared buffer to save
+	// an allocation.
 	a.putRecord(BucketPayload, a.arenaNumberKey(newCall.seq), payload)
 	if cmd.PayloadOffset != 0 {
 		// Tell the store where the payload lies in the Raft log, so that it can refer to it instead of
@@ -82,8 +85,9 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	return Result{ID: cmd.ID}
 }
 
-// grantAttempt starts an attempt to deliver a call. The entry's log index becomes the attempt's fence, the
-// fencing token that the Finish command must present.
+// grantAttempt starts an attempt to deliver a call, and assigns it to the session of an edge (a proxy
+// process), which sends the request. The entry's log index becomes the attempt's fence, the fencing token
+// that the Finish command must present.
 func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
@@ -144,7 +148,8 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 	}
 	switch cmd.Outcome {
 	case raftcmd.OutcomeAwaitingCallback:
-		// The edge's part is done, so the attempt no longer belongs to its session.
+		// The function has accepted the request and will report the result in a callback. The edge is no
+		// longer involved, so the attempt is detached from the edge's session.
 		target.attempt.sessionID = 0
 		a.setCallState(target, AwaitingCallback)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
@@ -254,7 +259,8 @@ func (a *applier) setCallState(c *call, state State) {
 	a.changes = append(a.changes, Change{Call: c.toCall(), PreviousState: previousState})
 }
 
-// countTransition updates the counters for a call that changes state. from is 0 for a new call.
+// countTransition updates the counters for a call that changes state. from is 0 for a new call. The counters
+// of final states are cumulative, so they are never decremented.
 func (c *Counters) countTransition(from, to State) {
 	switch from {
 	case Queued:

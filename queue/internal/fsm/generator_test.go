@@ -25,8 +25,8 @@ func (s memStore) applyOps(ops []Op) {
 	}
 }
 
-// forEachRecord yields the records in the order that Load requires. It omits payloads, which Load does not
-// need.
+// forEachRecord yields the records sorted by bucket and key, as Load requires to rebuild a Machine from them.
+// It omits payloads, which Load does not need.
 func (s memStore) forEachRecord(yield func(Op) error) error {
 	for b := range NumBuckets {
 		keys := make([]string, 0, len(s[Bucket(b)]))
@@ -159,8 +159,8 @@ func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
 	}
 }
 
-// randomUploadCommand returns a command that starts, continues, accepts or drops an upload. It is usually
-// valid.
+// randomUploadCommand returns a command for an upload, a request body that is stored in parts. The command,
+// usually a valid one, starts, continues or drops an upload, or enqueues a call with the upload as its body.
 func (g *generator) randomUploadCommand() raftcmd.Command {
 	uploads := g.machine.Uploads()
 	part := raftcmd.PutPart{
@@ -218,6 +218,8 @@ func (g *generator) randomOptions(nowMs int64) (o raftcmd.AcceptOptions) {
 		o.ResponseRetentionMs = uint64(g.IntN(8000))
 	}
 	if g.IntN(3) == 0 {
+		// Key is an idempotency key. There are few keys and hashes, so that both duplicates and conflicts
+		// occur.
 		o.Key, o.RequestHash = g.randomName("k-", 10), raftcmd.Hash{byte(g.IntN(4))}
 		o.KeyExpiresUnixMs, o.MaxKeys = nowMs+int64(g.IntN(6000)), uint64(g.IntN(15))
 	}

@@ -28,10 +28,12 @@ type Page struct {
 	Limit uint32     // maximum number of calls; 0 means the default page size, or no limit when cancelling
 }
 
-// CallStore lists and changes the stored async calls. CancelWaiting cancels calls that have no attempt in
-// progress, whether queued or delayed. Dead letters are calls that failed permanently. RedriveDead puts them
-// back into the queue, and PurgeDead deletes them; for both, a zero id selects all dead letters of the
-// function.
+// CallStore lists and changes the stored async calls. The route handlers in this file call its methods
+// through their request receiver, which embeds it by way of Queue.
+//
+// CancelWaiting cancels calls that have no attempt in progress, whether queued or delayed. Dead letters are
+// calls that failed permanently. RedriveDead puts them back into the queue, and PurgeDead deletes them; for
+// both, a zero id selects all dead letters of the function.
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
@@ -49,7 +51,7 @@ var statesByName = map[string][]fsm.State{
 
 func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
 
-// parseSelection returns the calls that the request selects by function and state, and the page of them.
+// parseSelection parses the request's filter (function and state) and its paging parameters.
 func (r request) parseSelection() (fsm.Selection, Page, error) {
 	states, isKnownState := statesByName[r.stateParam()]
 	page, err := r.parsePage()

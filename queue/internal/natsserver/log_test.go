@@ -19,7 +19,7 @@ import (
 func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	const connections = 100
-	// keys holds a NATS key pair for each client role.
+	// keys holds a NATS key pair for each type of client, such as "edge" (the proxy).
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	var log logBuffer
 	s, err := Start(t.Context(), Config{

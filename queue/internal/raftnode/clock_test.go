@@ -23,8 +23,10 @@ func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	return readings
 }
 
-// A skewed clock is too far from the trusted clocks for its node to lead. The state clock, or "the state" in
-// the case names, is the time recorded in the replicated state machine.
+// A clock is trusted if it agrees with those of enough voters. Any other clock is skewed, and its node may
+// not lead. The state clock, or "the state" in the case names, is the time recorded in the replicated state
+// machine. All offsets are relative to the observing node's clock, and wantSkewed holds each skewed node's
+// distance from a trusted clock.
 func TestFindSkewedClocks(t *testing.T) {
 	t.Parallel()
 	type skews = map[string]time.Duration
@@ -65,8 +67,8 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 		for i := range offsets {
 			offsets[i] = offset()
 		}
-		state, majority := offset(), len(offsets)/2+1+random.IntN(2)
-		want := findSkewedClocks(voterReadings(offsets...), majority, state)
+		stateClockOffset, quorumSize := offset(), len(offsets)/2+1+random.IntN(2)
+		want := findSkewedClocks(voterReadings(offsets...), quorumSize, stateClockOffset)
 		if len(want) == len(offsets) {
 			t.Fatalf("offsets %v: no clock is trusted", offsets)
 		}
@@ -76,7 +78,7 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 				observed[i].offset -= observerOffset
 			}
 			random.Shuffle(len(observed), func(i, j int) { observed[i], observed[j] = observed[j], observed[i] })
-			if got := findSkewedClocks(observed, majority, state-observerOffset); !maps.Equal(got, want) {
+			if got := findSkewedClocks(observed, quorumSize, stateClockOffset-observerOffset); !maps.Equal(got, want) {
 				t.Fatalf("offsets %v: the node at %s finds %v, another %v", offsets, observerOffset, got, want)
 			}
 		}
@@ -174,6 +176,8 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 	}
 }
 
+// A skewed node may win a Raft election, but must not start the leader's work (the OnLeading functions). The
+// test forces such elections with transferLeadership, which unlike TransferTo accepts a skewed target.
 func TestSkewedElectionWinnerDoesNotServe(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, 0, 0, 30*day)
@@ -186,7 +190,8 @@ func TestSkewedElectionWinnerDoesNotServe(t *testing.T) {
 	})
 	c.proposeAndCheckClockOffset(1, 0)
 
-	// The two nodes that are left disagree, and the skewed one wins again.
+	// Without node 0, the two remaining clocks disagree and neither has a majority. Make the skewed node win
+	// another election.
 	c.kill(0)
 	eventually(t, "an election of the skewed node", func() bool {
 		return c.nodes[c.waitForLeader()].transferLeadership(t.Context(), skewed.Name()) == nil

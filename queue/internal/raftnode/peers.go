@@ -25,8 +25,8 @@ const (
 	// admitted (allowed to vote). statusPollFilter skips polls while nothing changes.
 	statusInterval          = time.Second
 	admissionStatusInterval = 50 * time.Millisecond
-	// The membership is rechecked on demand, at most every minMembershipCheckInterval and at least every
-	// membershipResyncInterval.
+	// The membership is rechecked when peers.recheckMembership is signaled, and otherwise every
+	// membershipResyncInterval. Checks are at least minMembershipCheckInterval apart.
 	minMembershipCheckInterval = 100 * time.Millisecond
 	membershipResyncInterval   = time.Second
 	// peerSaveInterval is how often the peer records are saved. They hold the log progress and command
@@ -73,7 +73,7 @@ func newPeers(n *Node) *peers {
 	if err != nil {
 		return p
 	}
-	// FormerPeers holds the records from before the restart, until their nodes turn out to be members.
+	// The saved records start out in FormerPeers. Each is used again once its node appears in the membership.
 	if err := json.Unmarshal(raw, &p.admission.FormerPeers); err != nil {
 		n.log.Warn("failed to read the saved peer records; they will be rebuilt", "err", err)
 	}
@@ -187,14 +187,16 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 		}
 		p.withAdmission(func(adm *admission.Node) {
 			if peerStatus.IsOtherCluster(ownStatus) && peerStatus.Address != "" && adm.IsOnlyMember() {
-				// This node may have lost its directory and bootstrapped a cluster of its own. The peer's
-				// cluster then ignores it, so no message from that cluster's leader will reveal the mistake.
-				// Query the peer instead, by recording it as a leader that the gate (the filter for Raft
-				// messages) has rejected.
+				// This node is a cluster of one, yet a node of another cluster polls it as a member. It may
+				// have lost its directory and bootstrapped a new cluster by mistake. The other cluster's
+				// leader sends it no Raft messages that would reveal this. So record the peer as if the gate
+				// (the filter for Raft messages) had rejected it as a leader, which makes queryRejectedLeader
+				// ask the peer whether this node belongs to its cluster.
 				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: peerStatus.Address})
 				p.recheckMembership.Send()
 			}
-			// Tell the requester which term and commit index it had reached before its last restart.
+			// Tell the requester which term and commit index it had reported before its last restart, so that
+			// it can detect that it has lost data.
 			ownStatus.RequesterProgress = adm.HandleStatusRequest(string(req.ID), ownStatus, peerStatus)
 			p.updateCommonVersions()
 		})
@@ -356,6 +358,7 @@ func (p *peers) pollPeerOnce(name string) error {
 	var isNewlyForeign, isNewlySkewed bool
 	var skew time.Duration
 	p.withAdmission(func(adm *admission.Node) {
+		// isNewlyForeign is true the first time that the member reports another cluster's ID.
 		isNewlyForeign, err = adm.HandleStatusResponse(name, ownStatus, peerStatus)
 		if err != nil || peerStatus.IsOtherCluster(ownStatus) {
 			return
@@ -476,7 +479,9 @@ func (n *Node) ClockSkews() map[string]time.Duration {
 	return skews
 }
 
-// clusterID returns the installation ID from the state machine, or else from the identity file.
+// clusterID returns the ID of the cluster, which the state machine calls the installation ID. If the state
+// machine has none yet, it returns the ID from the data directory's identity file, which names the
+// directory's node and cluster.
 func (n *Node) clusterID() (id string) {
 	n.View(func(m *fsm.Machine) { id = m.InstallationID() })
 	if id == "" {

@@ -46,8 +46,8 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	c.mustPropose(acceptCallCommands(21, nil))
 }
 
-// The snapshot record is the file with the latest snapshot's metadata. The data itself is in the "state"
-// directory.
+// Once the log is compacted, the state can no longer be rebuilt from it. A node then needs both its "state"
+// directory, which holds the data, and its snapshot record, the file with the latest snapshot's metadata.
 func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -80,6 +80,7 @@ func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing
 		if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
+		// The record's own checksum must reveal the damage, so no log is passed.
 		if s, err := logstore.OpenSnapshotStore(dir, nil); err == nil {
 			t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", offset, s.LatestIndex())
 		}
@@ -182,7 +183,7 @@ func TestRecoverFromSingleNode(t *testing.T) {
 	for i := range c.nodes {
 		c.kill(i)
 	}
-	// As `queue recover` does, make node 0 the only member.
+	// As `queue recover` does, make node 0 the only member. The empty Member keeps its name and addresses.
 	if _, err := Recover(c.configs[0].Dir, Member{}, c.configs[0].Log); err != nil {
 		t.Fatal(err)
 	}

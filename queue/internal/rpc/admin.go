@@ -57,7 +57,7 @@ const (
 	RemoveMember
 )
 
-// Change is a membership change. It applies only if the membership still has the given Version.
+// Change is a membership change. It applies only if Version still equals the current Membership.Version.
 // PromoteToVoter and RemoveMember need only the member's name.
 type Change struct {
 	Kind    ChangeKind
@@ -94,8 +94,8 @@ type Peers interface {
 // AdminConfig configures an Admin.
 type AdminConfig struct {
 	Name string // this node's name
-	// Node gives access to this node's replicated state and, through its Cluster method, to its cluster
-	// status.
+	// Node gives access to this node's replicated state. Its method Node.Cluster, which is unrelated to the
+	// Cluster field below, returns the leader, members and log indexes as this node sees them.
 	Node    Node
 	Cluster Cluster
 	Peers   Peers
@@ -130,6 +130,7 @@ func (a *Admin) Node(
 	a.config.Node.View(func(m *fsm.Machine) {
 		// The installation ID identifies the cluster.
 		resp.Cluster.Installation = m.InstallationID()
+		// dead counts the dead letters, the calls that failed permanently.
 		unfinished, _, dead := m.CallCounts()
 		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
 	})

@@ -18,7 +18,8 @@ import (
 const minNameScanInterval = time.Second
 
 // workerNameTracker is the leader's unreplicated state about the function names that workers have registered.
-// A name is departed when its last worker has left, and claimed when a workload, such as a Kubernetes
+// A worker is a process that connects to SlimFaas to serve a function, instead of being started by it. A name
+// is departed (or unused) when its last worker has left, and claimed when a workload, such as a Kubernetes
 // Deployment, takes it.
 type workerNameTracker struct {
 	claimAdded notify.Signal // signaled when claimedNames grows
@@ -26,8 +27,8 @@ type workerNameTracker struct {
 	mu           sync.Mutex
 	claimedNames map[string]bool // names claimed since the last check; nil unless this node is the leader
 	// ownersOverQuota holds the owners of names (API key holders or namespaces, see workerfsm.QuotaOwner)
-	// that exceed Config.MaxUnusedWorkerNames, because their departed names still have stored calls and cannot be
-	// deleted.
+	// that have more than Config.MaxUnusedWorkerNames departed names. That happens because a name cannot be
+	// deleted while it has stored calls.
 	ownersOverQuota map[string]bool
 }
 
@@ -79,7 +80,8 @@ func (s *Server) OnFunctionChanged(e *table.Entry) {
 func (s *Server) deleteClaimedNames(ctx context.Context) {
 	s.workerNames.swapClaims(map[string]bool{})
 	defer s.workerNames.swapClaims(nil)
-	// Stored names depend on the home namespace, which is recorded in the replicated state, so load it first.
+	// Calls are stored under names that include the namespace, except in one namespace, called the home
+	// namespace. Load it from the replicated state before OnFunctionChanged computes such names.
 	s.config.Node.View(s.config.Names.LoadHomeNamespace)
 	for _, e := range s.config.Table.All() {
 		s.OnFunctionChanged(e)
@@ -118,6 +120,7 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 func (s *Server) deleteExpiredNames(ctx context.Context) {
 	defer s.workerNames.setOwnersOverQuota(nil)
 	for ctx.Err() == nil {
+		// changed is closed when the registered workers next change.
 		changed, _ := s.workerWatchers.nextChange()
 		var toDelete []string
 		var ownersOverQuota map[string]bool

@@ -34,9 +34,9 @@ type share struct {
 	version  uint64 // version of the grant message that set granted; 0 if granted came from a report
 }
 
-// RecordReport records a session's report. held is the number of slots that it uses or may use, wanted is the
-// number that it could use now, and appliedVersion is the version of the last Grant that it had applied at
-// the time.
+// RecordReport records a session's report. held is the number of slots that the edge has not given up,
+// whether busy or idle. wanted is the number that it could use now. appliedVersion is the version (see Plan)
+// of the last Grant that it had applied when it sent the report.
 func (p *Pool) RecordReport(session uint64, held, wanted uint32, appliedVersion uint64) {
 	if p.shares == nil {
 		p.shares = map[uint64]*share{}
@@ -84,9 +84,11 @@ type Grant struct {
 }
 
 // Plan divides limit among the sessions by max-min fairness, and returns a Grant for each session whose share
-// changes. Slots that no other session wants stay where they are. version is the version of the messages that
-// will carry the grants. nextPlanAt is when Plan must be called again even if no report arrives, or zero if
-// that is not necessary.
+// changes. Slots that no other session wants stay where they are.
+//
+// version is an increasing number that the caller sends with the grants. Edges echo it in their reports, so
+// that RecordReport can recognize an outdated report. nextPlanAt is when Plan must be called again even if no
+// report arrives, or zero if that is not necessary.
 func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant, nextPlanAt time.Time) {
 	sessionIDs := slices.Sorted(maps.Keys(p.shares))
 	targets, nextPlanAt := p.fairShares(sessionIDs, limit, now)

@@ -9,15 +9,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// scheduleRestartThresholdMs is how far in the future a schedule's last due time must be for the schedule to restart at
-// the corrected time. After a smaller clock correction the schedule just waits, so that no due time runs
-// twice. cron(8) uses the same threshold.
+// scheduleRestartThresholdMs decides what happens to a job's cron schedule when the clock is set back. If the
+// time at which the schedule was last due is now at least this far in the future, the schedule restarts from
+// the corrected time. Otherwise it waits for the clock to catch up, so that it does not fire twice for the
+// same time. cron(8) uses the same threshold.
 const scheduleRestartThresholdMs = 3 * 60 * 60 * 1000
 
 // RewindClock implements fsm.ClockRewinder. It is called when log entry e has set the state machine's clock
-// back from fromUnixMs to e.NowUnixMs(), and resumes the schedules that were created or fired while the clock
-// was ahead. Schedules are ordered by their Place field. Each resumed one moves to the end of that order, so
-// that the scaler reads it again.
+// back from fromUnixMs to e.NowUnixMs(). Schedules that were created or fired while the clock was ahead would
+// stall until it caught up, so RewindClock restarts them from the corrected time.
+//
+// A schedule's Place field is its position in the list of schedules. Each restarted schedule moves to the end
+// of the list, so that the scaler, which fires the schedules, reads it again.
 func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	nowMs, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
 	for _, schedule := range s.schedules {

@@ -14,16 +14,16 @@ import (
 // snapshot record. That record is the file that holds the latest snapshot's metadata.
 var recordChecksumKey = []byte("slimfaas-snapshots")
 
-// recordChecksum identifies a snapshot record. The record's own checksum detects corruption. This one is
-// stored with the log, and detects a record that is missing or comes from another or an older copy of the
-// directory.
+// recordChecksum identifies a snapshot record, and is stored with the Raft log. It detects a record that is
+// missing, outdated or from another data directory. Corruption is detected by a separate checksum inside the
+// record's file.
 type recordChecksum struct {
 	ID  string `json:"id"`  // the snapshot's ID
 	Sum uint32 `json:"sum"` // CRC-32C of the snapshot's metadata
 }
 
-// recordChecksums holds the checksums of the valid records. While the record is being replaced, both the old
-// and the new one are valid.
+// recordChecksums holds the checksums of the snapshot records that VerifyRecord accepts. While the record is
+// being replaced it accepts both the old and the new one, because a crash may leave either on disk.
 type recordChecksums struct {
 	Current     *recordChecksum `json:"newest,omitempty"`
 	Replacement *recordChecksum `json:"next,omitempty"`

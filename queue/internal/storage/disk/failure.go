@@ -9,18 +9,19 @@ import (
 	"syscall"
 )
 
-// writeFailureMarker is a file whose presence means that the directory's cached pages may differ from the
-// disk.
+// writeFailureMarker names a file in the data directory. Its presence means that what the kernel's page cache
+// holds for the directory's files may differ from what is on disk.
 const writeFailureMarker = "distrusted"
 
 // IsDiskError reports whether err is an I/O error or a full disk.
 func IsDiskError(err error) bool { return errors.Is(err, syscall.EIO) || IsFull(err) }
 
-// MarkWriteFailure records that a write to a data directory has failed. The kernel marks the affected pages
-// clean and keeps serving them to readers, although they are not on disk. On ext4, the data may be lost even
-// if the same bytes are written and synced again.
+// MarkWriteFailure records that a write to a data directory has failed, so that EvictPageCacheIfWriteFailed
+// discards the cached data later. After a failed write, the kernel marks the affected pages clean and keeps
+// serving them to readers, although they are not on disk. On ext4, the data may be lost even if the same
+// bytes are written and synced again.
 //
-// The marker is not synced, because a power failure also clears the page cache.
+// The marker is not synced: only a crash of the machine can lose it, and that also clears the page cache.
 func MarkWriteFailure(dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, writeFailureMarker), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
