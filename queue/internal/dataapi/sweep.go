@@ -35,10 +35,12 @@ func (s *Service) RunSweeper(ctx context.Context) {
 	defer s.nextSweepUnixMs.Store(0)
 	var floorGoroutine sync.WaitGroup
 	defer floorGoroutine.Wait()
-	// After a restore from a backup, the leader also raises the ETag counter to a minimum, the sequence
-	// floor.
+	// A restored backup does not know the ETags that were issued after it was taken. So that none is reused,
+	// the leader then raises the ETag counter to a minimum, the sequence floor.
 	floorGoroutine.Go(func() { s.commitSequenceFloor(ctx) })
-	var mayHaveReaders bool // edges may resume file reads that they began on the previous leader
+	// Edges (the proxies) may resume file reads that they began on the previous leader. If any data is
+	// stored, they get readerGracePeriod to do so before a file is freed.
+	var mayHaveReaders bool
 	s.viewState(func(state *datafsm.State) { mayHaveReaders = state.UsedBytes() > 0 })
 	freeNotBefore := time.Now()
 	if mayHaveReaders {
@@ -87,8 +89,10 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		freeCount := len(commands)
 		switch {
 		case hasExpiry && nextExpiryUnixMs <= now.UnixMilli():
-			// Expire is the maximum number of items to remove. The pacer sizes it to keep up with the writes.
+			// Expire is the maximum number of items to remove. s.pacer keeps it small unless writes need the
+			// space.
 			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pacer.nextBatchSize(now)}})
+		// Nothing has expired, but there are files to free.
 		case freeCount > 0:
 		case len(retiredFiles) > 0 && (!hasExpiry || nextExpiryUnixMs > now.Add(retryInterval).UnixMilli()):
 			return now.Add(retryInterval)

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// maxPoolsPerReport is the maximum number of pools that are read from one report of an edge. A pool is
-	// the set of concurrency slots of one limit, and there is one for each function and for each replica.
+	// maxPoolsPerReport is the maximum number of pools that are read from one report of an edge (a proxy). A
+	// pool is the set of slots that the edges share under one concurrency limit, either that of a function or
+	// that of one of its replicas. A slot allows one call at a time.
 	maxPoolsPerReport = 8192
 	// maxTotalPools is the maximum number of pools that an assigner tracks. No slots are granted for further
 	// pools.
@@ -44,8 +45,9 @@ func newSyncSlots(sessions map[uint64]*session) syncSlots {
 	return s
 }
 
-// handleInitialSlotReport records an edge's slots at the start of a stream. Slots from an earlier stream that
-// it does not list are freed.
+// handleInitialSlotReport records an edge's slots when it opens a stream to the assigner, the leader's
+// component that hands out calls and slots. Slots from an earlier stream that the report does not list are
+// freed.
 func (a *assigner) handleInitialSlotReport(s *session, report *wire.SlotReport, now time.Time) {
 	a.syncSlots.removeSession(s.ID)
 	a.syncSlots.applyReport(s.ID, report, true)
@@ -170,8 +172,8 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		if len(pools) == 0 {
 			continue
 		}
-		// Edges report a function under its name in the function table, which may differ from the name under
-		// which its calls are stored.
+		// Edges report a function under its name in the function table (the list of deployed functions),
+		// which may differ from the name under which its calls are stored.
 		f, isInTable := a.lookupByTableName(name)
 		if !isInTable || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots
@@ -184,6 +186,8 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 			if limit <= 0 {
 				continue // the limit was removed, or an edge learned of a new limit before this node did
 			}
+			// Plan divides the limit fairly among the edges, and returns a grant for each edge whose number
+			// of slots changes.
 			grants, rotateAt := pool.Plan(uint32(limit), now, a.syncSlots.version)
 			for _, grant := range grants {
 				assignment := assignmentsBySession[grant.Session]

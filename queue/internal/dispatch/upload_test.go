@@ -43,6 +43,7 @@ func (fx *fixture) wantUploads(want int) {
 func TestIdleUploadIsDropped(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// The 1 is the number of calls that the edge can deliver at a time, which does not matter for uploads.
 	edge := fx.connectEdge("edge-0", 1)
 	fx.putPart(1, edge, 0)
 	fx.advanceInSteps(40*time.Second, edge)
@@ -84,6 +85,8 @@ func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	fx.putPart(1, edge, 0)
 	fx.now = fx.now.Add(time.Minute)
 	edge.lastSeenAt = fx.now
+	// The assigner is the leader's scheduler. Its tick finds the idle upload, and nextBatch returns the
+	// commands that it wants to propose.
 	fx.assigner.tick(fx.now)
 	b := fx.assigner.nextBatch(fx.now)
 	if len(b.uploadDrops) != 1 {

@@ -62,8 +62,9 @@ const (
 	NumBuckets = int(BucketKindRecords) + 1 // number of buckets
 )
 
-// Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations of
-// an entry must be executed in one transaction, together with the update of the applied index.
+// Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations that
+// result from one Raft log entry must be executed in one transaction, which also records the entry's index as
+// applied.
 type Op struct {
 	Bucket Bucket
 	Key    []byte
@@ -132,15 +133,17 @@ const (
 	TopicSession
 	TopicLock
 	TopicOverride
+	// TopicInstallation reports that the installation ID, which identifies this cluster, has been set.
 	TopicInstallation
 	TopicUpload
 	// TopicKind is a change inside a pluggable state machine (a Kind).
 	TopicKind
 )
 
-// Change notifies the owner of the machine that an object has changed. The leader's dispatcher updates its
-// queues from changes. Only the fields that belong to Topic are set, and they hold the state after the
-// change. Dropping old calls and recording activity produce no Change.
+// Change notifies the owner of the machine that an object has changed. The leader's dispatcher, which assigns
+// calls to edges, updates its queues from changes. Only the fields that belong to Topic are set, and they
+// hold the state after the change. There is no Change when an old, finished call is dropped, or when the time
+// of a function's last activity is updated.
 type Change struct {
 	Topic         Topic
 	Call          Call  // TopicCall
@@ -157,8 +160,8 @@ type Change struct {
 // counts). It is live until it is closed or expires. A closed session is dropped immediately, whereas an
 // expired one is kept for a while with Expired set.
 type Session struct {
-	// ID is the log index of the opening entry, or the last issued ID plus one if that is higher, because one
-	// entry may open several sessions.
+	// ID is the index of the log entry that opened the session. Because one entry may open several sessions,
+	// it is raised if necessary to one more than the last issued ID.
 	ID          uint64
 	Name        string
 	Incarnation string // distinguishes restarts of a process that keeps its name

@@ -19,8 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// maxTrailingEntries is the number of recent entries whose sizes logGrowth tracks. It also limits the number
-// of entries kept in the log after a snapshot, when that number is computed from those sizes.
+// maxTrailingEntries limits the trailing entries: those that stay in the log after a snapshot, so that a slow
+// follower can catch up from them. Their number is derived from the sizes of recent entries, so this is also
+// how many sizes are remembered.
 const maxTrailingEntries = 8192
 
 var errNodeFailed = errors.New("node has failed, see its log")
@@ -73,6 +74,7 @@ func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
+	// No record holds the size of a retained function response, so these sizes are read from the store.
 	return machine, machine.LoadResponseSizes(s.PayloadSize)
 }
 
@@ -144,9 +146,9 @@ func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	return b, err
 }
 
-// skipApplied drops the leading entries that the state already contains. Raft replays such entries after a
-// restart, and after a snapshot whose state was ahead of its index. No proposer is waiting for their
-// responses.
+// skipApplied drops the leading entries that the state already contains. A snapshot is the store's file,
+// which may contain entries beyond the index that Raft has recorded for it, so Raft replays such entries
+// after a restart or a restore. No proposer is waiting for their responses.
 func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, []any) {
 	skipCount := 0
 	a.readMachine(func(m *fsm.Machine) {
@@ -250,7 +252,7 @@ func (a *applier) readFromStore(read func() ([]byte, error)) ([]byte, error) {
 	return payload, err
 }
 
-// Snapshot returns a reference to the store's file, once the file is flushed.
+// Snapshot returns a snapshot that refers to the store's file. Its Persist method flushes that file.
 func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed.Load() {
 		return nil, errNodeFailed // a failed node's state must not reach other nodes

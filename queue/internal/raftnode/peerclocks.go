@@ -72,7 +72,7 @@ func (c *peerClocks) get(name string) (sample clockSample, hasSample bool) {
 	return sample, hasSample
 }
 
-// hasJumped reports whether a peer's clock was set since the last sample: unixMs, the time that it reports
+// hasJumped reports whether a peer's clock has jumped since the last sample: unixMs, the time that it reports
 // now, differs from the extrapolated sample by more than clockTolerance.
 func (c *peerClocks) hasJumped(name string, unixMs int64) bool {
 	sample, hasSample := c.get(name)
@@ -93,9 +93,9 @@ func (v clockVerdict) allowsLeader(name string) bool {
 	return v.hasQuorumOfSamples && v.skewed[name] == 0
 }
 
-// compareClocks compares the clocks of the reachable members. If they are fewer than a majority, it also uses
-// the last samples of the unreachable ones. A leader needs this only briefly: it is in contact with a
-// majority, so its next status requests will succeed.
+// compareClocks compares the clocks of the reachable members. If they include no majority of voters, it also
+// uses the last samples of the unreachable members. A leader relies on such old samples only briefly: it is
+// in contact with a majority, so its next status requests will succeed.
 func (n *Node) compareClocks() clockVerdict {
 	// The replicated state's time, which is that of the latest log entry.
 	var stateUnixMs int64

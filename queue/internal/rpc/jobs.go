@@ -33,9 +33,10 @@ const (
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
-// Change is the RPC that applies a batch of changes to jobs. Edges submit and cancel runs, and create (Put)
-// and delete (Drop) schedules. Scalers publish the job configurations (Configure), start the run of a due
-// schedule (Fire), and report the progress of runs (Begin, Report).
+// Change is the RPC that applies a batch of changes to jobs. Edges (the proxies) submit and cancel runs, and
+// create (Put) and delete (Drop) schedules. Scalers (the processes that execute runs) publish the job
+// configurations (Configure), start the run of a due schedule (Fire), and report the progress of runs (Begin,
+// Report).
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {
@@ -122,6 +123,8 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
 		}
+		// The state machine sends this callback only if the run is still queued. An active run gets its
+		// callback when the scaler reports its end.
 		change.Cancel.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{
 			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED,
 			Detail: jobfsm.DetailCancelledWhileQueued,
@@ -169,7 +172,8 @@ func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpRes
 	return s.admitRun(catalog, submit, request, jobPermissionsOf(kind))
 }
 
-// admitRun checks a request against the job's configuration and the quotas. On success, it replaces
+// admitRun checks a request against the job's configuration and the quotas. caller is the submitter's
+// privilege level, which determines what the request may override. On success, admitRun replaces
 // submit.Request with the resulting run.
 func (s *Server) admitRun(
 	catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller,
@@ -193,7 +197,8 @@ func (s *Server) admitRun(
 const jobsUnsupportedDetail = "a queue node runs an older release, which knows no jobs. " +
 	"They work when all queue nodes are upgraded"
 
-// jobCatalog returns the job configurations that the leading scaler has published, or nil if it has not yet.
+// jobCatalog returns the job configurations, in the form of the Configure change with which the leading
+// scaler published them, or nil if it has not yet.
 func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
@@ -203,8 +208,9 @@ func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
 	return catalog
 }
 
-// awaitJobCatalog waits up to a second for a scaler to publish the job configurations. The edges of a new
-// installation become ready with the function table, and the scaler publishes the jobs just after that.
+// awaitJobCatalog waits up to a second for a scaler to publish the job configurations. In a new installation,
+// edges accept requests as soon as they have the function table (the list of deployed functions), which the
+// scaler publishes just before the jobs.
 func (s *Server) awaitJobCatalog(ctx context.Context) {
 	const timeout, interval = time.Second, 10 * time.Millisecond
 	// KindVersion is 0 if some queue node does not support jobs.
@@ -217,6 +223,7 @@ func (s *Server) awaitJobCatalog(ctx context.Context) {
 
 // usableJobCatalog returns the job configurations, or the reason why no run or schedule can be accepted now.
 func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.OpResult) {
+	// A node that rejects async calls because disk space is short rejects runs too.
 	if reason := s.config.Node.CallRejectionReason(); reason != "" {
 		return nil, &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_DISK, Detail: reason}
 	}
@@ -308,6 +315,7 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", totalRuns, maxUnfinishedRuns)
 	case runsOfJob >= quota:
 		return &wire.OpResult{
+			// REASON_FUNCTION stands for the quota of one function, and here for that of one job.
 			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
 			Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", runsOfJob, name, quota),
 		}

@@ -19,6 +19,7 @@ import (
 // before any call is refused.
 func (s *Server) statsBudgetBytes() int64 {
 	const freeSpaceDivisor = 8
+	// There is a reason only if disk space is so short that async calls are rejected.
 	if s.config.Node.CallRejectionReason() != "" {
 		return 0
 	}
@@ -61,7 +62,10 @@ func (s *Server) HandIn(
 	report.Room = s.statsBudgetBytes()
 	if report.Room == 0 {
 		report.Entries = nil
-		if hasNoStats { // write nothing, so that releases without statistics can still read the Raft log
+		// There is nothing to delete. Write nothing, so that releases without statistics can still read the
+		// Raft log. The report is discarded, so the sender must start again, unless statistics are turned
+		// off.
+		if hasNoStats {
 			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.MaxStatsBytes > 0}), nil
 		}
 	}

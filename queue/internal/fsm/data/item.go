@@ -13,10 +13,11 @@ type table uint8
 
 const (
 	tableSets table = 1 + iota // plain values and counters, which the HTTP API calls sets
+	// tableHashsets is a second key space of plain values, served at /data/hashsets.
 	tableHashsets
 	tableFiles
 	tableUploads         // file uploads in progress, by upload ID
-	tableDeletedFiles    // files whose parts are kept for downloads in progress, by sequence number
+	tableDeletedFiles    // files whose parts are kept for downloads in progress, by Item.Seq
 	tableIdempotencyKeys // saved results of writes, by the digest of their idempotency key
 	numTables
 )
@@ -27,7 +28,7 @@ const minChargedBytes = 1 << 10
 
 // Item is the in-memory metadata of a value or a file.
 type Item struct {
-	Key         string // for sets, hashsets and files, the namespace and ID joined by the Key function
+	Key         string // for sets, hashsets and files, the result of Key(namespace, id)
 	ETag        uint64 // also identifies the item's record in the store
 	ExpiresAtMs int64  // Unix milliseconds; 0 means never
 	Size        uint64

@@ -57,8 +57,8 @@ func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
 func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
-// submitChange returns a change that queues a run of the job "daisy". The caller kind varies with the run's
-// number.
+// submitChange returns a change that queues a run (one execution) of the job "daisy". CallerKind, the class
+// of the submitter (such as internal or external), varies with the run's number.
 func submitChange(runNumber int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Submit{
@@ -69,7 +69,8 @@ func submitChange(runNumber int) *wire.JobChange {
 	}
 }
 
-// beginChange returns a change in which the scaler with the given epoch (its leadership term) starts a run.
+// beginChange returns a change in which a scaler, the process that executes runs, starts one. epoch is the
+// scaler's leadership term.
 func beginChange(runNumber int, epoch uint64) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: testID(runNumber), Epoch: epoch}}}
 }
@@ -199,7 +200,9 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 			fx.apply([]*wire.JobChange{
 				submitChange(n), submitChange(n + 100), beginChange(n, epoch),
 				reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
-				// These changes add, delete, configure and fire schedules, which are identified by numbers.
+				// These changes add, delete, configure and fire schedules. The arguments derived from n are
+				// the numbers of schedules, except that n+200 is the run that is fired, n%3 is an idempotency
+				// key, and n%4 is a caller kind.
 				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51),
 				fireChange(n, n+200, epoch, fx.nowMs+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
 				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),

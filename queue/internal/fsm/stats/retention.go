@@ -14,9 +14,9 @@ func (s *State) MemoryBytes() int64 {
 	return int64(s.pageCount*pageBytes + len(s.functions)*functionOverheadBytes)
 }
 
-// dropExpiredPages drops the pages that have fallen out of their Range (the last hour or week) at now, in
-// Unix milliseconds. Pages are numbered from the Unix epoch. s.meta.KeptFrom holds the time before which each
-// range's pages have already been dropped.
+// dropExpiredPages drops the pages that are too old at now, in Unix milliseconds. A function has separate
+// pages for each of two ranges, the last hour and the last week. Pages are numbered from the Unix epoch.
+// s.meta.KeptFrom[r] is the time before which the pages of range r have already been dropped.
 func (s *State) dropExpiredPages(now int64) {
 	for r := range numRanges {
 		if firstKeptPage := r.StartMs(now) / r.pageDurationMs(); firstKeptPage*r.pageDurationMs() > s.meta.KeptFrom[r] {

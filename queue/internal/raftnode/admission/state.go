@@ -1,10 +1,10 @@
 // Package admission decides whether a node may accept Raft log entries, whether it may vote, and whether it
 // must stop. It does no I/O and reads no clock.
 //
-// Raft relies on each voter to remember its promises. A voter whose data directory was lost or rolled back to
-// an older copy does not, and its vote can undo committed entries. The Raft library has no such check, so
-// this package decides from the directory's contents, the other members' reports, and the membership (ADR
-// 15).
+// Raft relies on each voter to remember its votes and the entries that it has acknowledged. A voter whose
+// data directory was lost or rolled back to an older copy does not, and its vote can undo committed entries.
+// The Raft library has no such check, so this package decides from the directory's contents, the other
+// members' reports, and the membership (ADR 15).
 //
 // An incarnation is one run of a node's process. To refill a node is to replace its lost directory with data
 // from the leader.
@@ -18,7 +18,11 @@ import (
 // State is a node's admission state, which determines what it may do in Raft.
 type State uint8
 
-// The states, in the order in which a node passes through them.
+// Values of State. The data directory determines the state in which a node starts. From there, the paths are:
+//   - founding a cluster: Empty, Unconfirmed, Admitted
+//   - joining a cluster: AwaitingAdd, NewlyAdded, Admitted
+//   - replacing lost data: Refilling, Admitted
+//   - restarting: Unconfirmed, Admitted
 const (
 	// Empty means that the data directory is empty. The node neither accepts entries nor votes until all
 	// other nodes have reported empty directories too.
@@ -33,7 +37,7 @@ const (
 	// soon as Raft lets it, because it has no earlier votes or acknowledgements that it could contradict.
 	NewlyAdded
 	// Unconfirmed means that the node has a log. It does not vote until a majority of voters confirms that
-	// the log reaches as far as they remember, which shows that the directory was not rolled back.
+	// its Progress is at least what they last saw it report, which shows that the directory was not rolled back.
 	Unconfirmed
 	// Admitted means that the node is fully admitted, and votes if it is a voter.
 	Admitted
@@ -83,7 +87,7 @@ func (p Progress) max(other Progress) Progress {
 
 // Status is the report that nodes exchange up to once a second, in both the request and the response.
 type Status struct {
-	ClusterID string `json:"cluster,omitempty"` // installation ID, if known
+	ClusterID string `json:"cluster,omitempty"` // the random ID of the cluster, if known
 	Address   string `json:"address,omitempty"` // the node's Raft address
 	State     string `json:"standing"`          // the node's admission state, as State.String returns it
 	Progress
@@ -121,11 +125,12 @@ func (s Status) IsOtherCluster(other Status) bool {
 	return s.ClusterID != "" && other.ClusterID != "" && s.ClusterID != other.ClusterID
 }
 
-// PeerRecord is what a node remembers about another node across restarts.
+// PeerRecord is what a node remembers about another node across restarts. Incarnation identifies the latest
+// run of that node's process that was seen.
 type PeerRecord struct {
-	EarlierProgress Progress `json:"before"` // highest progress before Incarnation
+	EarlierProgress Progress `json:"before"` // highest progress reported in all earlier runs
 	Incarnation     string   `json:"life"`   // the latest incarnation seen
-	CurrentProgress Progress `json:"now"`    // highest progress in Incarnation
+	CurrentProgress Progress `json:"now"`    // highest progress reported in the latest run
 	// EncodingVersion and KindVersions are the newest command versions that the node last reported it can
 	// read.
 	EncodingVersion byte             `json:"encoding,omitempty"`

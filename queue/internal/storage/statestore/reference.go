@@ -12,15 +12,7 @@ import (
 )
 
 // A payload is already on disk in the Raft log when its entry is applied. While the log has it, the state
-// file stores only a reference to it (ADR 32).
-//
-// References have their own bucket. Each value in it is a list of up to 128 references, sorted by sequence
-// number, which is also log order. A reference consists of the sequence number (8 bytes), the entry's index
-// (8), the offset in the entry's data (4), the length (4), and the checksum that the payload would have in
-// the file (4). The list ends with its own checksum. Integers are big-endian.
-//
-// Two operations copy payloads from the log into the file: CopyPayloadsFromLog, before the log is compacted, and
-// Snapshot, before the file is copied.
+// file (the store's bbolt database) holds only a reference to it (ADR 32).
 
 // RaftLog gives the store access to referenced payloads. Its methods must be safe for concurrent use.
 type RaftLog interface {
@@ -58,8 +50,8 @@ type reference struct {
 	checksum   uint32
 }
 
-// allowsReferences reports whether the values of the bucket that l describes may be stored as references to
-// the log.
+// allowsReferences reports whether the values in l.bucket may be stored as references to the log. Only
+// payloads may.
 func (l blockLayout) allowsReferences() bool { return l.bucket == fsm.BucketPayload }
 
 func appendReference(dst []byte, r reference) []byte {
@@ -232,6 +224,8 @@ func (s *Store) referenceFloor() uint64 {
 
 // ReferencedBytes returns the total size of the payloads that are stored only in the log.
 func (s *Store) ReferencedBytes() int64 { return s.referencedBytes.Load() }
+
+// No entry is above this index, so none may be referenced.
 
 // OldestReference returns the index of the first referenced log entry and the total size of the referenced
 // payloads. Both are 0 if there are no references.
@@ -418,6 +412,7 @@ func (w *writeTx) writePayloads(values []seqValue) error {
 // isRangeFree reports whether no block overlaps the sequence numbers from first to last.
 func (l blockLayout) isRangeFree(blocks *bbolt.Bucket, first, last uint64) (bool, error) {
 	c := blocks.Cursor()
+	// b is the last block that starts at or before first; its key is nil if there is none.
 	b, _, _, err := l.findBlock(c, first)
 	if err != nil {
 		return false, err

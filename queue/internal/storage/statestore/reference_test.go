@@ -88,6 +88,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer snapshot.Release()
+	// other is the follower that receives the snapshot. It has seed 1 and no Raft log.
 	other := newPayloadModel(t, 1, false)
 	incoming, err := other.store.ReceiveSnapshot()
 	if err != nil {
@@ -100,6 +101,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	if _, err := io.Copy(incoming, &content); err != nil {
 		t.Fatal(err)
 	}
+	// Finish takes the log index of the snapshot.
 	if err := errors.Join(incoming.Finish(1), other.store.InstallIncoming()); err != nil {
 		t.Fatal(err)
 	}
@@ -114,6 +116,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	}
 }
 
+// A reference dangles once its log entry is gone. TruncateFront(n) removes the entries up to and including n.
 func TestDanglingReferenceIsAnError(t *testing.T) {
 	t.Parallel()
 	model, _ := newModelWithReference(t)
@@ -170,6 +173,7 @@ func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 	for range 4 {
 		readers.Go(func() {
 			for ctx.Err() == nil {
+				// live holds the payloads that have not been deleted.
 				for seq, want := range model.live {
 					if got, err := model.store.Payload(seq); err != nil || !bytes.Equal(got, want) {
 						t.Errorf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)

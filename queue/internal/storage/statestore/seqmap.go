@@ -8,9 +8,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// seqMap maps the sequence numbers that serve as record keys to values, which may be nil. The numbers are
-// mostly close together, so it stores them in pages of consecutive numbers; a plain map was four times slower
-// and needed sorting. The zero value is an empty map.
+// seqMap maps the sequence numbers that serve as record keys to values. A nil value, which marks a deleted
+// record, is distinct from an absent one. The numbers are mostly close together, so it stores them in pages
+// of consecutive numbers; a plain map was four times slower and needed sorting. The zero value is an empty
+// map.
 type seqMap struct {
 	pages         map[uint64]*seqPage // by seq/valuesPerPage
 	cachedPage    *seqPage            // most recently used page
@@ -22,14 +23,14 @@ const (
 	valuesPerPage = 64
 	// seqPageBytes estimates the memory of a page: a 24-byte slice header for each value, plus overhead.
 	seqPageBytes = valuesPerPage*24 + 64
-	// pageLogPositionsBytes estimates the memory of a page's logPositions array.
-	pageLogPositionsBytes = valuesPerPage * 16
+	// pageLogLocationsBytes estimates the memory of a page's logLocations array.
+	pageLogLocationsBytes = valuesPerPage * 16
 )
 
 type seqPage struct {
 	present      uint64 // bit i is set if values[i] has been put
 	values       [valuesPerPage][]byte
-	logPositions *[valuesPerPage]fsm.LogLocation // where each value is in the Raft log; nil until one is known
+	logLocations *[valuesPerPage]fsm.LogLocation // where each value is in the Raft log; nil until one is known
 }
 
 func (m *seqMap) findPage(seq uint64) *seqPage {
@@ -62,12 +63,12 @@ func (m *seqMap) put(seq uint64, value []byte, logPosition fsm.LogLocation) (all
 		m.count++
 	}
 	p.values[i] = value
-	if p.logPositions == nil && logPosition != (fsm.LogLocation{}) {
-		p.logPositions = &[valuesPerPage]fsm.LogLocation{}
-		allocatedBytes += pageLogPositionsBytes
+	if p.logLocations == nil && logPosition != (fsm.LogLocation{}) {
+		p.logLocations = &[valuesPerPage]fsm.LogLocation{}
+		allocatedBytes += pageLogLocationsBytes
 	}
-	if p.logPositions != nil {
-		p.logPositions[i] = logPosition
+	if p.logLocations != nil {
+		p.logLocations[i] = logPosition
 	}
 	return allocatedBytes
 }
@@ -89,8 +90,8 @@ func (m *seqMap) sorted() []seqValue {
 		for remainingBits := p.present; remainingBits != 0; remainingBits &= remainingBits - 1 {
 			i := bits.TrailingZeros64(remainingBits)
 			item := seqValue{seq: key*valuesPerPage + uint64(i), value: p.values[i]}
-			if p.logPositions != nil {
-				item.logPosition = p.logPositions[i]
+			if p.logLocations != nil {
+				item.logPosition = p.logLocations[i]
 			}
 			values = append(values, item)
 		}
