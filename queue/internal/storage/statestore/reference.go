@@ -13,6 +13,14 @@ import (
 
 // A payload is already on disk in the Raft log when its entry is applied. While the log has it, the state
 // file (the store's bbolt database) holds only a reference to it (ADR 32).
+//
+// References have their own bucket. Each value in it is a list of up to 128 references, sorted by sequence
+// number, which is also log order. A reference consists of the sequence number (8 bytes), the entry's index
+// (8), the offset in the entry's data (4), the length (4), and the checksum that the payload would have in
+// the file (4). The list ends with its own checksum. Integers are big-endian.
+//
+// Two operations copy payloads from the log into the file: CopyPayloadsFromLog, before the log is compacted, and
+// Snapshot, before the file is copied.
 
 // RaftLog gives the store access to referenced payloads. Its methods must be safe for concurrent use.
 type RaftLog interface {
@@ -216,6 +224,7 @@ func (s *Store) referenceFloor() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.raftLog == nil || s.pendingSnapshots > 0 {
+		// No entry is above this index, so none may be referenced.
 		return maxLogIndex
 	}
 	// Entries up to this index may be removed from the log.
@@ -224,8 +233,6 @@ func (s *Store) referenceFloor() uint64 {
 
 // ReferencedBytes returns the total size of the payloads that are stored only in the log.
 func (s *Store) ReferencedBytes() int64 { return s.referencedBytes.Load() }
-
-// No entry is above this index, so none may be referenced.
 
 // OldestReference returns the index of the first referenced log entry and the total size of the referenced
 // payloads. Both are 0 if there are no references.
