@@ -12,7 +12,7 @@ import (
 )
 
 // A payload is already on disk in the Raft log when its entry is applied. While the log has it, the state
-// file stores only a reference to it (ADR 32).
+// file (the store's bbolt database) holds only a reference to it (ADR 32).
 //
 // References have their own bucket. Each value in it is a list of up to 128 references, sorted by sequence
 // number, which is also log order. A reference consists of the sequence number (8 bytes), the entry's index
@@ -58,8 +58,8 @@ type reference struct {
 	checksum   uint32
 }
 
-// allowsReferences reports whether the values of the bucket that l describes may be stored as references to
-// the log.
+// allowsReferences reports whether the values in l.bucket may be stored as references to the log. Only
+// payloads may.
 func (l blockLayout) allowsReferences() bool { return l.bucket == fsm.BucketPayload }
 
 func appendReference(dst []byte, r reference) []byte {
@@ -224,6 +224,7 @@ func (s *Store) referenceFloor() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.raftLog == nil || s.pendingSnapshots > 0 {
+		// No entry is above this index, so none may be referenced.
 		return maxLogIndex
 	}
 	// Entries up to this index may be removed from the log.
@@ -418,6 +419,7 @@ func (w *writeTx) writePayloads(values []seqValue) error {
 // isRangeFree reports whether no block overlaps the sequence numbers from first to last.
 func (l blockLayout) isRangeFree(blocks *bbolt.Bucket, first, last uint64) (bool, error) {
 	c := blocks.Cursor()
+	// b is the last block that starts at or before first; its key is nil if there is none.
 	b, _, _, err := l.findBlock(c, first)
 	if err != nil {
 		return false, err
