@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// nodeAdapter wraps the Raft node for package rpc. This file has its membership and backup methods.
+// The methods in this file are the membership and backup part of rpc.Cluster. Their receiver, nodeAdapter,
+// embeds the Raft node.
 var _ rpc.Cluster = nodeAdapter{}
 
 // memberToWire converts a member to its protocol form. RoutesAddress is where the member's NATS server
@@ -36,8 +37,8 @@ func (n nodeAdapter) Membership() rpc.Membership {
 	return membership
 }
 
-// ChangeMembership adds, promotes or removes one member. It fails with rpc.ErrMembershipChanged if the Raft
-// configuration is no longer at change.Version.
+// ChangeMembership adds, promotes or removes one member. change.Version identifies the membership that the
+// caller last saw. If the membership has changed since, the result is rpc.ErrMembershipChanged.
 func (n nodeAdapter) ChangeMembership(ctx context.Context, change rpc.Change) error {
 	var err error
 	switch change.Kind {

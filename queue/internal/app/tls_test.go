@@ -29,7 +29,8 @@ func writeCertificate(t *testing.T, ca *tlsconf.Authority, dir string, names ...
 	}
 }
 
-// A link is a connection between components: Raft, the API or the message bus.
+// With certificates in place, every kind of connection between components (a link) uses TLS: Raft, the API
+// and the message bus.
 func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
@@ -68,8 +69,8 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	// The API rejects invalid credentials. All nodes share this code, so checking the leader is enough.
 	address, _ := leader.Addr()
 	for name, tc := range map[string]struct {
-		scheme, token string
-		config        *tls.Config
+		scheme, tokenRole string
+		config            *tls.Config
 	}{
 		"no TLS":         {"http://", "edge", nil},
 		"no certificate": {"https://", "edge", &tls.Config{InsecureSkipVerify: true}},
@@ -82,7 +83,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 		transport := &http.Transport{Protocols: &protocols, TLSClientConfig: tc.config.Clone()}
 		t.Cleanup(transport.CloseIdleConnections)
 		stub := wireconnect.NewQueueServiceClient(&http.Client{Transport: transport}, tc.scheme+address.String(),
-			connect.WithInterceptors(bearerToken(c.tokens[tc.token])))
+			connect.WithInterceptors(bearerToken(c.tokens[tc.tokenRole])))
 		if _, err := stub.Cluster(t.Context(), connect.NewRequest(&wire.ClusterRequest{})); err == nil {
 			t.Errorf("%s: request succeeded, want an error", name)
 		}
@@ -117,8 +118,8 @@ func TestNonLoopbackListenerRequiresCertificates(t *testing.T) {
 	c.startNode(config)
 }
 
-// Nodes accept the certificates of the current Raft members, even of those that are not in their
-// configuration.
+// Nodes accept the certificates of the current Raft members, even of those that are missing from the member
+// list in their own Config.
 func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
@@ -134,7 +135,7 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	c.waitForLeader()
 	c.startJoiningNode("queue-1", withCertificate)
 	c.startJoiningNode("queue-2", withCertificate)
-	writeCertificate(t, ca, c.secretsDir, "queue") // certificate for the operator commands
+	writeCertificate(t, ca, c.secretsDir, "queue") // mustRunCommand's CLI uses this certificate
 	c.mustRunCommand("add", "queue-1", "queue-2")
 	c.expectVoters("queue-0", "queue-1", "queue-2")
 	for _, node := range c.nodes { // although queue-0 and queue-1 are not configured with queue-2

@@ -52,26 +52,27 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	if err := r.addEncoding(write); err != nil {
 		return nil, err
 	}
-	// sequenceFloor, unless 0, is a minimum for the counter that ETags come from. It keeps ETags from being
-	// issued twice after a restore from a backup.
+	// Version2 of the data commands adds SequenceFloor and KeepEnd, so they may be used only once all nodes
+	// support it. sequenceFloor, unless 0, is a minimum for the counter that ETags come from. A restore from
+	// a backup sets that counter back, and the floor keeps ETags from being issued twice.
 	var sequenceFloor uint64
 	if s.allNodesSupport(datafsm.Version2) {
 		sequenceFloor = s.uncommittedSequenceFloor()
-	} else if write.GetKeepEnd() { // ttlMode=create: keep the existing expiry time; needs Version2
+	} else if write.GetKeepEnd() { // ttlMode=create: keep the existing expiry time
 		if err := readBarrier(); err != nil { // a follower must redirect, not refuse
 			return nil, err
 		}
 		return nil, newProblemError(data.Unavailable(
 			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
 	}
-	w := &PreparedWrite{request: r, contentBytes: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
+	prepared := &PreparedWrite{request: r, contentBytes: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
-			w.storeCapacityBytes = s.capacityBytes(state.UsedBytes())
-			// Only inline bodies and dry runs (Trial) are checked here. The state machine checks all other
-			// writes.
-			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, w.contentBytes, w.storeCapacityBytes)
+			prepared.storeCapacityBytes = s.capacityBytes(state.UsedBytes())
+			// Only dry runs (Trial) and writes that carry their body in the command are checked here. All
+			// others, such as files uploaded earlier in parts, are left to the state machine.
+			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, prepared.contentBytes, prepared.storeCapacityBytes)
 		})
 		return fits
 	}
@@ -80,18 +81,18 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 			return nil, err
 		}
 		if !fits() {
-			return nil, s.storeFullError(w.contentBytes, w.storeCapacityBytes)
+			return nil, s.storeFullError(prepared.contentBytes, prepared.storeCapacityBytes)
 		}
 	}
-	w.Command, err = toRaftCommand(&wire.DataCommand{
-		NowUnixMs: nowUnixMs, MaxBytes: w.storeCapacityBytes, SequenceFloor: sequenceFloor,
+	prepared.Command, err = toRaftCommand(&wire.DataCommand{
+		NowUnixMs: nowUnixMs, MaxBytes: prepared.storeCapacityBytes, SequenceFloor: sequenceFloor,
 		Command: &wire.DataCommand_Write{Write: write},
 	})
-	return w, err
+	return prepared, err
 }
 
-// serveDryRun responds with whether a write would be accepted (DataRequest.Trial), so that an edge can ask
-// before it uploads the parts of a large file.
+// serveDryRun responds with whether a write would be accepted (DataRequest.Trial), so that an edge (the
+// reverse proxy) can ask before it uploads the parts of a large file.
 func (r *dataRequest) serveDryRun(readBarrier func() error) error {
 	if err := readBarrier(); err != nil {
 		return err
@@ -185,7 +186,7 @@ func preconditionFailed(etag uint64) error {
 }
 
 // storeFullError returns the error for a write that does not fit, which tells the caller whether a retry may
-// help. It also speeds up the removal of expired items.
+// help. It also notifies s.pacer, which then speeds up the removal of expired items.
 func (s *Service) storeFullError(size, capacity uint64) error {
 	s.pacer.recordStoreFull(time.Now())
 	// ChargedBytes is what the item counts against the capacity. If it would fit an empty store, remember the

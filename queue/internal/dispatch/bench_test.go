@@ -24,7 +24,8 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		// The function table is empty, and true marks it as fully loaded.
+		// The arguments after the time are a lookup that finds no function, true for "the list of functions
+		// is fully loaded", and zero Limits.
 		newAssigner(m, time.Now(), func(string) (Function, bool) { return Function{}, false }, true, Limits{})
 	}
 }

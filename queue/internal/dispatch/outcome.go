@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// defaultAttemptTimeout applies when the function's timeout is unset, or unknown because the function has
-	// been removed from the function table.
+	// defaultAttemptTimeout limits an attempt, one delivery of a queued call, when the function sets no
+	// timeout or no longer exists.
 	defaultAttemptTimeout = 120 * time.Second
-	// timeoutGrace is how long after the timeout the Raft leader ends an attempt itself. The edge (the proxy
-	// that sends the request to the function) should have done so by then.
+	// timeoutGrace is how long after an attempt's timeout the Raft leader ends the attempt itself. Normally
+	// the edge (the proxy that sends the request to the function) has reported the timeout by then.
 	timeoutGrace = 5 * time.Second
 
 	// A function's Retry-After is clamped to this range.
@@ -39,7 +39,7 @@ type attemptResult struct {
 	// retryAfter is the response's Retry-After, or 0 if it had none.
 	retryAfter   time.Duration
 	response     []byte // the function's response, if the caller asked to retain it
-	fromCallback bool   // the result comes from a callback, and status stands for success or failure
+	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
 }
 
 // clampedRetryAfter returns Retry-After within the allowed range, or 0 if the response had none.
@@ -60,7 +60,8 @@ func releasedResult(reason string) attemptResult {
 	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED, reason: reason}
 }
 
-// retryPolicy holds the inputs, apart from the result itself, for deciding what happens after an attempt.
+// retryPolicy holds the function's settings and the state of one call. Together with an attempt's result,
+// they decide what happens to the call next.
 type retryPolicy struct {
 	callID         raftcmd.ID
 	spec           *function.Specification // settings at the time of the attempt; nil if unknown
@@ -68,11 +69,12 @@ type retryPolicy struct {
 	maxAttempts    uint32                  // as recorded when the attempt started; used only if spec is nil
 	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
 	retainResponse bool                    // the caller asked for the response to be retained
-	busyDuration   time.Duration           // how long this call has had busy responses, such as 429 or 503
+	busyDuration   time.Duration           // time since the call's first consecutive busy response (such as 429)
 }
 
-// decideOutcome turns the result of an attempt into a Finish command. The caller fills in the call's ID and
-// the attempt's fencing token. nowMs is the leader's wall clock.
+// decideOutcome turns the result of an attempt into a Finish, the Raft command that ends the attempt. The
+// caller fills in Finish.ID and Finish.Fence, which identify the call and the attempt. nowMs is the leader's
+// wall clock.
 func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Finish {
 	switch result.outcome {
 	case wire.TryOutcome_TRY_OUTCOME_RELEASED:
@@ -96,8 +98,8 @@ func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Fin
 func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcmd.Finish {
 	config, status := p.asyncConfig(), int(result.status)
 	switch {
-	// HttpStatusSuccess lists extra statuses that count as success. It does not apply to the stand-in status
-	// of a callback.
+	// HttpStatusSuccess lists extra statuses that count as success. It does not apply to callbacks, or
+	// listing 500 would turn statusCallbackError into a success.
 	case slices.Contains(config.HttpStatusSuccess, status) && !result.fromCallback:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case p.isBusyResponse(result):
@@ -111,8 +113,9 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:
-		// Older edges send no reason, so fall back to a generic one. It names the configuration section to
-		// change (DefaultAsync), and no redirect target. OutcomeDead makes the call a dead letter.
+		// Edges of older releases send no reason, so fall back to a generic one. "DefaultAsync" is the
+		// configuration section that it tells the user to change, and "" stands for the unknown redirect
+		// target. OutcomeDead fails the call permanently, which makes it a dead letter.
 		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:
@@ -131,7 +134,8 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 			return p.retryOrFail(nowMs, result.status,
 				fmt.Sprintf("status %d, for more than %s", result.status, maxBusyDuration))
 		}
-		// backoffAfter returns the time waited so far, within the bounds. The ID and time seed the jitter.
+		// The delay equals the time waited so far, clamped to the two bounds, so it grows exponentially. The
+		// ID and time seed the jitter.
 		delay = addJitter(backoffAfter(p.busyDuration, minCallBackoff, maxCallBackoff), p.callID, nowMs)
 		if p.expiresAtMs != 0 { // shorten the delay, so that attempts continue until the call expires
 			remaining := time.Duration(p.expiresAtMs-nowMs) * time.Millisecond

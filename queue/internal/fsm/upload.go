@@ -8,27 +8,27 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// upload is a large request body that an edge (proxy) is storing in parts, before it proposes the Accept
-// command that turns the body into a call. Until then it appears in no call counter. It belongs to the edge's
+// upload is a large request body that an edge (proxy) is storing in parts. A later Accept command turns it
+// into the body of a queued async call; until then it does not count as a call. It belongs to the edge's
 // session, the registration that the edge keeps alive with heartbeats.
 type upload struct {
 	id               raftcmd.ID
-	seq              uint64 // the sequence number under which the parts are stored
-	sessionID        uint64 // always live, because the upload is dropped when its session ends
+	seq              uint64 // unique number from Machine.lastSeq; prefix of the parts' store keys
+	sessionID        uint64 // a live session, because the upload is dropped when its session ends
 	partCount        uint32
 	partSize         uint32 // size in bytes of each part except the last
 	size             uint64 // total size in bytes
 	lastPartLogIndex uint64 // index of the Raft log entry that stored the latest part
 }
 
-// Upload is an exported snapshot of a request body that is being stored in parts.
+// Upload is a copy of an upload's state, for use by other packages.
 type Upload struct {
 	ID            raftcmd.ID
 	Session       uint64
 	Parts         uint32
 	Bytes         uint64 // total size of the parts so far
 	LastPartIndex uint64 // log index of the latest part
-	Ended         bool   // set only in a Change: the upload was accepted or dropped
+	Ended         bool   // the upload was accepted or dropped; set only in change notifications (Change)
 }
 
 // Body describes a call's body that is stored in parts, separately from the payload (the encoded request).
@@ -66,6 +66,7 @@ func (a *applier) putPart(cmd raftcmd.PutPart) Result {
 		return Result{Code: Conflict, Detail: "upload is another session's"}
 	case u != nil && cmd.Number < u.partCount:
 		return Result{IsDuplicate: true}
+	// If the size is not partCount full parts, the previous part was short, and so had to be the last.
 	case u != nil && (cmd.Number > u.partCount || u.size != uint64(u.partCount)*uint64(u.partSize)):
 		return Result{Code: Conflict, Detail: "part does not follow the last one"}
 	case u != nil && size > uint64(u.partSize):
@@ -172,8 +173,8 @@ func (c *call) storeOpsToDrop() int64 {
 	return 1
 }
 
-// storeKey returns the upload's key in BucketUpload. It is a copy of the ID, because store operations outlive
-// the upload.
+// storeKey returns the upload's key in BucketUpload. It is a copy of the ID, because the store operation that
+// holds the key is executed later, when the upload may already be gone.
 func (u *upload) storeKey() []byte { return slices.Clone(u.id[:]) }
 
 func (u *upload) toUpload() Upload {

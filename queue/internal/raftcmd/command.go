@@ -5,12 +5,13 @@
 // limit needed to apply it. This package therefore reads no clock, configuration or function settings, and
 // does no I/O.
 //
-// The comments name the results that package fsm returns for a command that it does not carry out: duplicate
-// (already done), conflict (not possible in the current state), stale (the session or attempt has ended) and
-// full (a limit is reached). A session represents one running edge (reverse proxy) or scaler process, and is
-// live until it is closed or expires.
+// When package fsm does not carry out a command, the result is one of: duplicate (already done), conflict
+// (not possible in the current state), stale (the session or attempt has ended) and full (a limit is
+// reached). A session represents one running edge (reverse proxy) or scaler process, and is live until it is
+// closed or expires.
 //
-// An unfinished call is Queued (ready for an attempt), Delayed (not due yet), Running or AwaitingCallback. A
+// A call is an HTTP request that is queued for a function, and an attempt is one delivery of it. An
+// unfinished call is Queued (ready for an attempt), Delayed (not due yet), Running or AwaitingCallback. A
 // dead letter is a call that has failed permanently.
 package raftcmd
 
@@ -93,7 +94,8 @@ type DropUpload struct {
 // AcceptOptions holds the per-call options that a caller may request. The zero value requests none.
 type AcceptOptions struct {
 	NotBeforeUnixMs int64 // earliest time of the first attempt; 0 means immediately
-	// ExpireUnixMs is when the leader dead-letters the call, unless it is running; 0 means never.
+	// ExpireUnixMs is the call's deadline; 0 means none. After it, the leader turns a call that is waiting
+	// for an attempt into a dead letter, but does not interrupt a running attempt.
 	ExpireUnixMs int64
 	// ResponseRetentionMs is how long the response is retained after the call finishes; 0 means not at all.
 	ResponseRetentionMs uint64
@@ -111,9 +113,9 @@ type AcceptOptions struct {
 // Hash is a digest of a request. It detects the reuse of an idempotency key for a different request.
 type Hash [16]byte
 
-// Grant starts an attempt of a call, and assigns it to a session and a replica. The index of the entry
-// becomes the attempt's fencing token. The result is a conflict unless the call is Queued or Delayed, and
-// stale if the session is not live.
+// Grant starts an attempt of a call, and assigns it to a session and a replica. The index of the log entry
+// becomes the attempt's fencing token, which tells its result from late results of earlier attempts. The
+// result is a conflict unless the call is Queued or Delayed, and stale if the session is not live.
 type Grant struct {
 	ID          ID
 	Session     uint64
@@ -175,8 +177,8 @@ type DeadLetterSelector struct {
 	// ID selects a single call. If it is zero, all dead letters are selected, oldest first, subject to the
 	// two limits below.
 	ID             ID
-	MaxFinishOrder uint64 // excludes calls that finished later, by their sequence number fsm.Call.FinishOrder
-	Limit          uint32 // maximum number of calls, to keep the command fast; 0 means no limit
+	MaxFinishOrder uint64 // selects calls up to this fsm.Call.FinishOrder, their rank by finish time
+	Limit          uint32 // bounds the work, in store operations (about one per call); 0 means no limit
 }
 
 // Cancel cancels a Queued or Delayed call. Any other state is a conflict.
@@ -201,8 +203,9 @@ type EndSession struct {
 	Expired bool
 }
 
-// AcquireLock grants a lock to a live session if the lock is free or already held by that session. The lock's
-// fencing token is the index of the entry that granted it.
+// AcquireLock grants a named lock, such as the one that elects the active scaler, to a live session if the
+// lock is free or already held by that session. Each new holder gets a higher fencing token, normally the
+// index of the log entry.
 type AcquireLock struct {
 	Lock    string
 	Session uint64
@@ -235,7 +238,7 @@ type SetOverride struct {
 
 // CollectGarbage removes:
 //   - finished calls that ended before FinishedBeforeUnixMs, and the oldest ones beyond MaxFinishedCalls
-//     (calls with a retained response go last, in order of expiry);
+//     (calls with a retained response are removed last, in order of the response's expiry);
 //   - dead letters that ended before DeadBeforeUnixMs or exceed MaxDeadLetters;
 //   - expired responses, idempotency keys and overrides;
 //   - expired sessions that ended before FinishedBeforeUnixMs.
@@ -246,8 +249,8 @@ type CollectGarbage struct {
 	DeadBeforeUnixMs     int64
 	MaxFinishedCalls     uint64 // maximum number of finished calls, excluding dead letters; 0 means no limit
 	MaxDeadLetters       uint64 // maximum number of dead letters across all functions; 0 means no limit
-	// Limit is the maximum number of calls, responses and keys that this command removes. It keeps the
-	// command fast. 0 means no limit.
+	// Limit bounds the work, in store operations (about one per removed record), to keep the command fast. 0
+	// means no limit.
 	Limit uint32
 }
 
@@ -262,6 +265,6 @@ type KindCommand struct {
 	Body []byte
 }
 
-// RewindClock sets back the state machine's clock, which otherwise only advances. A time later than the clock
-// is ignored.
+// RewindClock sets back the state machine's clock, which otherwise only advances. It repairs a clock that a
+// leader with a wrong wall clock has moved into the future. A time later than the clock is ignored.
 type RewindClock struct{ ToUnixMs int64 }

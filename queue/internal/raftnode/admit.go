@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
-// runAdmission performs the state transitions that package admission decides on, until this node is admitted:
-// until its data directory is known to be complete, so that it may vote.
+// runAdmission performs the state transitions that package admission decides on, until this node is admitted.
+// A node is admitted, and may vote, once its data directory is known to lack nothing that the node has
+// acknowledged earlier.
 func (p *peers) runAdmission(ctx context.Context) {
 	tick := time.NewTicker(admissionStatusInterval / 2)
 	defer tick.Stop()
@@ -21,8 +22,8 @@ func (p *peers) runAdmission(ctx context.Context) {
 	warned := false
 	for {
 		var refill admission.RefillProgress
-		// The gate, which filters Raft messages, records the leader's term and commit index only while the
-		// leader refills this node's empty data directory.
+		// A refill is the leader sending its log to a node whose data directory is empty. Only during a
+		// refill does the gate, which filters Raft messages, record the leader's term and commit index.
 		if leaderProgress := p.node.gate.leaderProgress.Load(); leaderProgress != nil {
 			if refillStartedAt.IsZero() {
 				refillStartedAt = time.Now()
@@ -64,8 +65,9 @@ func (p *peers) runAdmission(ctx context.Context) {
 }
 
 // leaveAdmissionState does the work that ends the current admission state, and enters the next one. Leaving
-// Empty bootstraps the cluster and always leads to Unconfirmed. Leaving Refilling or NewlyAdded marks the
-// directory as complete on disk and always leads to Admitted. Any other state simply changes to next.
+// Empty (no data yet) bootstraps the cluster and always leads to Unconfirmed (the peers have yet to confirm
+// the log). Leaving Refilling (the directory was lost) or NewlyAdded (a new member) records on disk that the
+// node has caught up, and always leads to Admitted. Any other state simply changes to next.
 func (n *Node) leaveAdmissionState(current, next admission.State) error {
 	switch current {
 	case admission.Empty:
@@ -82,7 +84,8 @@ func (n *Node) leaveAdmissionState(current, next admission.State) error {
 // refills its empty data directory.
 func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgress {
 	progress := admission.RefillProgress{LeaderProgress: leader}
-	// The address resolver holds the Raft instance, which is nil until Raft runs.
+	// The Raft instance is read from the address resolver, which holds it in an atomic pointer. It is nil
+	// until Raft runs.
 	r := p.node.addresses.raft.Load()
 	if r == nil {
 		return progress

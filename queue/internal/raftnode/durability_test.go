@@ -159,8 +159,9 @@ func checkNodeMatchesHistory(t *testing.T, n *nodeProcess, history *writeHistory
 	}
 }
 
-// runWriter proposes calls until stop is closed, moving to the next node after each failure. It reads every
-// tenth acknowledged call back from one of the nodes.
+// runWriter proposes calls until stop is closed. It starts at the node that the number writer selects, and
+// moves to the next after each failure. It reads about every tenth acknowledged call back from one of the
+// nodes.
 func runWriter(nodes []*nodeProcess, history *writeHistory, writer int, stop <-chan struct{}) {
 	nodeIndex := writer
 	var conn net.Conn
@@ -204,6 +205,8 @@ func runWriter(nodes []*nodeProcess, history *writeHistory, writer int, stop <-c
 		}
 		if id%10 == 0 {
 			reader := nodes[int(id/10)%len(nodes)]
+			// "read" responds "yes" or "no" for whether the call exists, or "none" if it cannot read
+			// linearizably.
 			if resp, _, err := reader.request(fmt.Sprintf("read %d", id), time.Second); err == nil && resp == "no" {
 				history.mu.Lock()
 				history.staleReads = append(history.staleReads,

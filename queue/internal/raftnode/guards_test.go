@@ -81,7 +81,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	})
 	c.waitForLeader()
 	c.waitForAdmission()
-	// The installation ID is also the cluster ID that PrepareRejoin needs.
+	// PrepareRejoin must be told which cluster to rejoin. A cluster is identified by this installation ID.
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(30) {
 		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
@@ -109,7 +109,8 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		}
 		return true
 	})
-	// The file raft.db holds the node's term and vote, and the file "member" its identity.
+	// The file raft.db holds the node's term and vote, and the file "member" its identity. replaceDir with
+	// the source "" only deletes the directory.
 	for _, damage := range []struct {
 		name    string
 		prepare func()
@@ -183,13 +184,14 @@ func replaceFile(t *testing.T, path, source string) {
 	}
 }
 
-// A wiped node and a lagging node would form a majority that lacks a committed entry.
+// A node whose directory was wiped must not vote. Together with a lagging node, it could otherwise elect a
+// leader that lacks a committed entry.
 func TestEmptyNodeDoesNotVote(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.waitForAdmission()
 	leader := c.waitForLeader()
-	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}}) // what a leader does first
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}}) // the ID that PrepareRejoin needs below
 	lagging, wiped := (leader+1)%3, (leader+2)%3
 	c.kill(lagging)
 	c.mustPropose(acceptCallCommands(1, nil)) // reaches only the leader and the node that will be wiped
@@ -309,8 +311,8 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 }
 
 // startAndReadHash starts a node and returns the hash of the state it serves. If the node exits instead, hash
-// is empty and stderr has its output. It uses a separate process, because the libraries may panic in their
-// own goroutines.
+// is empty and stderr has its output. It uses a separate process, because damaged files may make the Raft and
+// storage libraries panic in their own goroutines, where a test cannot recover.
 func startAndReadHash(t *testing.T, config processConfig) (hash, stderr string) {
 	t.Helper()
 	config.ControlAddress = testkit.FreeAddresses(t, 1)[0]
@@ -408,8 +410,8 @@ func (h stallingFile) StoreLogs(logs []*raft.Log) error {
 	return h.File.StoreLogs(logs)
 }
 
-// As a disk fills up, the node first rejects calls (by default at 85 %), then transfers its leadership (90
-// %), and finally stops appending to its log (95 %).
+// As a disk fills up, the node first rejects calls (by default at 85%), then transfers its leadership (90%),
+// and finally stops appending to its log (95%).
 func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	t.Parallel()
 	var logs logBuffer

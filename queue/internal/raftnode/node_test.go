@@ -51,6 +51,8 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 				}
 				runningNodes := *nodes.Load()
 				n := runningNodes[attempt%len(runningNodes)]
+				// Skip killed nodes, and usually followers. Every 50th attempt tries a follower too, to cause
+				// rejections.
 				if n == nil || !n.IsLeader() && attempt%50 != 0 {
 					time.Sleep(time.Millisecond) // a client's pause
 					continue
@@ -107,6 +109,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 				}
 			}
 			for _, counters := range m.Counters() {
+				// The counters are balanced if every accepted call is counted in exactly one state.
 				if !counters.IsBalanced() {
 					t.Fatalf("not conserved: %+v", counters)
 				}
@@ -148,6 +151,7 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 		c.start(i)
 	}
 	eventually(t, "the old state", func() bool { return c.waitForEqualStates() == want })
+	// Payload takes a call's sequence number, which counts accepted calls from 1.
 	if payload, err := c.nodes[0].Payload(50); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
@@ -175,6 +179,7 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	restarted := c.start(lagging)
 	var restored atomic.Bool
 	restarted.OnChange(func(_ uint64, changes []fsm.Change) {
+		// Nil changes mean that a snapshot has replaced the whole state.
 		if changes == nil {
 			restored.Store(true)
 		}
@@ -207,7 +212,8 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	}
 	events := make(chan event, 64)
 	for i, n := range c.nodes {
-		n.OnLeading(func(ctx context.Context) { // the current leader starts it immediately
+		// The callback runs once the node leads and has caught up, and ctx ends with the leadership.
+		n.OnLeading(func(ctx context.Context) { // starts at once on the current leader
 			calls := 0
 			n.View(func(m *fsm.Machine) { calls, _, _ = m.CallCounts() })
 			events <- event{i, true, calls}
@@ -223,7 +229,7 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	// The old leader's function may end before or after the new leader's starts.
+	// The old leader's callback may end before or after the new leader's starts.
 	first, second := <-events, <-events
 	if first.leading {
 		first, second = second, first
@@ -374,7 +380,7 @@ func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 		}
 		last = call.Seq
 	}
-	// The size is wire.MaxPayload.
+	// This size equals wire.MaxPayload, the largest payload of a call.
 	if _, _, err := n.Propose(t.Context(), acceptCallCommands(9999, make([]byte, 1<<20+64<<10))); err != nil {
 		t.Fatalf("the largest payload: %v", err)
 	}

@@ -17,9 +17,9 @@ const readTimeout = 2 * time.Second
 // fails with ErrNotLeader or the context's error, and takes at most 2 s.
 //
 // hashicorp/raft has no ReadIndex, so this implements it as described in the Raft dissertation: wait until an
-// entry of this term is applied (the new leader's barrier), note the commit index, have a majority confirm
-// the leadership, check that the term is unchanged, and wait until the noted index is applied. Only responses
-// to requests sent after the index was noted count as confirmation.
+// entry of this term is applied (a new leader appends one for that purpose), note the commit index, have a
+// majority confirm the leadership, check that the term is unchanged, and wait until the noted index is
+// applied. Only responses to requests sent after the index was noted count as confirmation.
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -31,7 +31,8 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	startedAt := time.Now()
 	// Concurrent readers share one call of Raft's VerifyLeader.
 	check := n.leaderChecks.joinNextCheck()
-	// The pacer delays heartbeats. Suspend that until this read is done.
+	// The pacer delays an idle leader's heartbeats to save CPU. This read waits for their responses, so
+	// suspend the delay until it is done.
 	defer n.transport.Pacer.BeginRead()()
 	select {
 	case <-check.done:
@@ -44,7 +45,8 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	if err := n.awaitConfirmation(ctx, period.raftTerm, startedAt); err != nil {
 		return err
 	}
-	// leaderTime also returns false if this node's clock has jumped.
+	// Only the second result of leaderTime matters here. It is false if this node no longer leads, or if its
+	// clock has jumped.
 	_, isLeader := n.leaderTime()
 	if !isLeader || n.raft.CurrentTerm() != period.raftTerm || period.ctx.Err() != nil {
 		return n.notLeaderError()
@@ -55,6 +57,7 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 // awaitConfirmation waits until a majority of voters has acknowledged term in response to requests sent after
 // the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
 func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter time.Time) error {
+	// neededConfirmations starts as the quorum size.
 	otherVoters, neededConfirmations := n.peers.otherVoters()
 	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
 		neededConfirmations-- // this node confirms itself
@@ -120,8 +123,8 @@ func (n *Node) IsServingAsLeader() bool {
 // Term returns Raft's current term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// AppliedIndex returns the index up to which entries are visible through View and Payload. Raft's internal entries
-// may be above it.
+// AppliedIndex returns the log index up to which entries are visible through View and Payload. It can stay
+// below CommitIndex, because the Raft library's own entries, such as no-ops, may not advance it.
 func (n *Node) AppliedIndex() uint64 {
 	index, _ := n.applier.appliedIndex.get()
 	return index

@@ -29,8 +29,9 @@ func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 	}
 }
 
-// The Raft library's VerifyLeader succeeds here, as it does for a paused leader with stale responses in its
-// sockets. The read must still wait for confirmations of the current term.
+// The Raft library's VerifyLeader also counts responses to old requests, such as those that a paused and
+// since replaced leader finds in its sockets. ReadBarrier therefore needs its own confirmations too. This
+// test lets VerifyLeader succeed but suppresses those confirmations, so the read must time out.
 func TestVerifyLeaderAloneAllowsNoRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)

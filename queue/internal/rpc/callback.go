@@ -53,10 +53,10 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 	name, err := s.resolveCallbackFunction(target)
 	if err != nil {
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
-		return nil, nil // a wrong annotation must not keep the run from ending
+		return nil, nil // a misconfigured callback must not keep the run from ending
 	}
-	// Calls are stored under a name that may include the namespace. With "", the function's workload
-	// ("name.namespace") is looked up in the function table.
+	// Calls are stored under a name that may include the function's namespace. The empty last argument makes
+	// storedNameForNewCall look the namespace up in the function table.
 	name, err = s.storedNameForNewCall(ctx, name, "")
 	if err != nil {
 		return nil, err
@@ -87,8 +87,8 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
 }
 
-// lookupCatalogAndRun returns the configurations of all jobs, and a copy of the run without its request, or
-// nil if this node does not know the run.
+// lookupCatalogAndRun returns the configurations of all jobs, and a summary of the run with this ID. run is
+// nil if this node does not know it.
 func (s *Server) lookupCatalogAndRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
@@ -130,7 +130,7 @@ func parseCallbackTarget(jobCatalog *wire.JobConfigure, name string) (target cal
 }
 
 // resolveCallbackFunction returns the name of a job's callback function in the function table. The function
-// must be in the job's namespace, or trust other namespaces.
+// must be in the job's namespace, or be configured to accept calls from other namespaces.
 func (s *Server) resolveCallbackFunction(target callbackTarget) (name string, err error) {
 	for _, candidate := range []string{target.function, target.function + "." + target.namespace} {
 		if entry, found := s.config.Table.Get(candidate); found {

@@ -59,8 +59,8 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// Only values that look like numbers are kept in memory, where counter operations can read them. So any sum
-// that a counter stores must look like a number, and must parse to the same value.
+// Counter operations read only values held in memory, and a value is held there, rather than only on disk, if
+// looksLikeNumber accepts it. So every sum must pass looksLikeNumber, and must parse back to the same value.
 func FuzzDecimals(f *testing.F) {
 	f.Add("1.50", "-1.5e3")
 	f.Add(maxDecimal, "1e-28")

@@ -10,11 +10,10 @@ import (
 )
 
 const (
-	// testTick is the time between two ticks of the Pacer, which delays an idle leader's messages until the
-	// next tick to save CPU wake-ups.
+	// testTick is the interval of the Pacer under test. The Pacer saves CPU wake-ups by holding an idle
+	// leader's messages until the next tick, a multiple of that interval.
 	testTick = testElectionTimeout / TicksPerTimeout
-	// smallDelay is the time from a tick to the start of a wait, and from there to the event that interrupts
-	// it.
+	// smallDelay separates the steps in measureDelay: the tick, the call of wait, and the call of interrupt.
 	smallDelay    = testTick / 10
 	untilNextTick = testTick - smallDelay
 )
@@ -43,18 +42,19 @@ func TestHeartbeatIsDelayedOnlyWhileIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &Pacer{interval: testTick, heartbeatDelayed: notify.NewSignal()}
-		// delayHeartbeat waits for the first tick after the given time, at which the last acknowledged
-		// request was sent.
+		// delayHeartbeat's argument is the send time of the last acknowledged request. It waits for the first
+		// tick after that time, unless a linearizable read is in progress. BeginRead starts such a read, and
+		// returns the function that ends it.
 		delayRecentHeartbeat := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
 		wantDelay(t, "idle cluster", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
 		wantDelay(t, "a new leader", measureDelay(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
 		wantDelay(t, "a late follower", measureDelay(func() { p.delayHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
-		done := make(chan func(), 1)
-		wantDelay(t, "a read begins", measureDelay(delayRecentHeartbeat, func() { done <- p.BeginRead() }), smallDelay)
+		endFuncs := make(chan func(), 1)
+		wantDelay(t, "a read begins", measureDelay(delayRecentHeartbeat, func() { endFuncs <- p.BeginRead() }), smallDelay)
 		// A second read begins and ends at once, while the first is still in progress.
 		p.BeginRead()()
 		wantDelay(t, "one of two readers is left", measureDelay(delayRecentHeartbeat, nil), 0)
-		(<-done)()
+		(<-endFuncs)()
 		wantDelay(t, "no reader is left", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
 		wantDelay(t, "the node stops", measureDelay(delayRecentHeartbeat, cancel), smallDelay)
 	})
@@ -87,8 +87,8 @@ func TestRepeatIsDelayedUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p, stop := &Pacer{interval: testTick}, make(chan struct{})
-		// index is the end of the log as the repeat knows it. NoteAppend tells the Pacer the new end, and
-		// BeginTransfer announces a leadership transfer.
+		// index is the last log index when the repeat was made. NoteAppend tells the Pacer of a new last
+		// index. BeginTransfer announces a leadership transfer, and returns the function that ends it.
 		delayRepeatAt := func(index uint64, wantReachedTick bool) func() {
 			return func() {
 				if got := p.delayRepeat(stop, index); got != wantReachedTick {
@@ -100,12 +100,12 @@ func TestRepeatIsDelayedUntilLogGrows(t *testing.T) {
 		wantDelay(t, "nothing happens", measureDelay(delayRepeatAt(7, true), nil), untilNextTick)
 		wantDelay(t, "an entry is appended", measureDelay(delayRepeatAt(7, false), func() { p.NoteAppend(8) }), smallDelay)
 		wantDelay(t, "an entry was appended before", measureDelay(delayRepeatAt(7, false), nil), 0)
-		done := make(chan func(), 1)
+		endFuncs := make(chan func(), 1)
 		wantDelay(t, "a transfer begins", measureDelay(delayRepeatAt(8, false), func() {
-			done <- p.BeginTransfer()
+			endFuncs <- p.BeginTransfer()
 		}), smallDelay)
 		wantDelay(t, "a transfer is in progress", measureDelay(delayRepeatAt(8, false), nil), 0)
-		(<-done)()
+		(<-endFuncs)()
 		wantDelay(t, "a transfer has failed", measureDelay(delayRepeatAt(8, true), nil), untilNextTick)
 		wantDelay(t, "the pipeline ends", measureDelay(delayRepeatAt(8, false), func() { close(stop) }), smallDelay)
 	})

@@ -57,6 +57,7 @@ func TestFilesAreRereadFromDiskAfterWriteFailure(t *testing.T) {
 	if !readHitsDisk() {
 		t.Skip("the kernel counts no reads from a disk in TMPDIR")
 	}
+	// Leave the marker file that a failed write would leave, so that the next call evicts the cached pages.
 	if err := MarkWriteFailure(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +106,8 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 				t.Fatalf("a write to the failing disk returned %v", err)
 			}
 			faultyDisk.Recover()
+			// Do what a node does after a failed write: leave a marker, and evict the cached pages before
+			// using the files again.
 			if err := MarkWriteFailure(dir); err != nil {
 				t.Fatal(err)
 			}
@@ -116,6 +119,7 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 			if err := write(laterData, len(syncedData)); err != nil {
 				t.Fatal(err)
 			}
+			// Remount the file system, so that only what has reached the disk remains.
 			faultyDisk.DropCache()
 			checkContent("after the next mount", append(syncedData, laterData...))
 		})

@@ -7,11 +7,11 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// arenaChunkSize is the minimum size of an arena's allocations, in bytes.
+// arenaChunkSize is the minimum size of an arena's chunks, in bytes.
 const arenaChunkSize = 1 << 20
 
-// arena is a chunked allocator for the values written in one transaction, which bbolt references until it
-// commits. The next transaction reuses as many chunks as this one needed.
+// arena is a chunked allocator for the values written in one bbolt transaction, which must stay valid until
+// it commits. After reset, the next transaction reuses the chunks.
 type arena struct {
 	chunks     [][]byte
 	usedChunks int // number of chunks in use; only the last has free space
@@ -41,7 +41,7 @@ func (a *arena) allocFromLast(n int) []byte {
 	return (*chunk)[start : start : start+n]
 }
 
-// reset makes the memory available for the next transaction.
+// reset empties the chunks for the next transaction, and drops those that the last transaction did not use.
 func (a *arena) reset() {
 	a.chunks = a.chunks[:a.usedChunks:a.usedChunks]
 	for i, chunk := range a.chunks {
@@ -57,7 +57,7 @@ func (a *arena) copyWithChecksum(bucket fsm.Bucket, key, value []byte) []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksumSize is the size of the CRC-32C that follows each value in the file.
+// checksumSize is the size of the CRC-32C that follows each value in the bbolt database.
 const checksumSize = 4
 
 // valueChecksum covers a value together with its bucket and key, so that a misplaced value is detected too.

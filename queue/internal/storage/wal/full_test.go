@@ -13,17 +13,19 @@ func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
 	log.append(1, "a")
-	// newestStore records, outside the segment files, the first index of the newest segment. Make its next
-	// write fail.
+	// The test helpers append and expectRecords take the index of the first record, then the records.
+	//
+	// newestStore is a fake of the place, outside the segment files, where the log records the first index of
+	// its newest segment. Make its next write fail.
 	log.newestStore.nextErr = syscall.ENOSPC
 	// Append one record, made of one byte slice, that is too large for the current segment.
 	if err := log.Append(2, [][][]byte{{make([]byte, smallSegmentSize)}}); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append although the new segment could not be recorded: %v", err)
 	}
-	log.append(2, "b", "c") // different records, which fit into the previous segment
+	log.append(2, "b", "c") // small enough for the existing segment
 	log.reopen()
 	log.expectRecords(1, "a", "b", "c")
-	// Earlier releases could leave an empty segment as the newest file.
+	// Earlier releases could leave an empty segment as the newest file after such a failure. Simulate that.
 	s, err := createSegment(log.dir, 3, smallSegmentSize)
 	if err != nil {
 		t.Fatal(err)
