@@ -14,9 +14,10 @@ const maxBatchCommands = 512
 
 // batch is one proposal of the assigner (the leader's in-memory scheduler) to the Raft log. Its grants each
 // permit an edge (a reverse proxy process, represented by its session) to make one attempt to deliver a call.
-// The Finish commands come first, so that the grants that follow may use the concurrency slots they free.
+// An attempt holds a slot, one unit of its function's concurrency limit. The Finish commands, which end
+// attempts, come first, so that the grants that follow may use the slots they free.
 type batch struct {
-	commands         []raftcmd.Command // one for each element of the slices below, in that order
+	commands         []raftcmd.Command // one per element of the slices below, in the order of the fields
 	finishedAttempts []*attempt
 	expiredSessions  []*session
 	expiredCalls     []callExpiry
@@ -56,8 +57,8 @@ func (a *assigner) nextBatch(now time.Time) batch {
 	drops, commands := a.uploads.takeDrops(maxBatchCommands - len(b.commands))
 	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
-	// Orphan grants are for the calls of long-deleted functions. They start an attempt only so that it can be
-	// finished at once, which turns the call into a dead letter.
+	// Orphan grants are for the calls of functions that were deleted long ago. They start an attempt only so
+	// that it can be finished at once, which turns the call into a dead letter (a permanently failed call).
 	n = min(len(a.orphanGrants), maxBatchCommands-len(b.commands))
 	b.grants = append(b.grants, a.orphanGrants[:n]...)
 	a.orphanGrants = dropFirst(a.orphanGrants, n)
@@ -127,11 +128,13 @@ func (a *assigner) pickEdge() *session {
 			leastLoaded = edge
 		}
 	}
+	// Start the next search at the next edge, so that equally loaded edges take turns.
 	a.edgeCursor++
 	return leastLoaded
 }
 
-// onBatchCommitted handles the results of a committed batch. Its changes have already been applied.
+// onBatchCommitted handles the results of a committed batch, one per command. It deals only with rejected
+// commands, because the assigner has already seen the state changes that the others caused.
 func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
 	results = slices.Clip(results)
 	for i, att := range b.finishedAttempts {
@@ -150,7 +153,8 @@ func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 	results = results[len(b.expiredCalls)+len(b.uploadDrops):]
 	for i, pending := range b.grants {
 		if results[i].Code != fsm.OK {
-			// Stale means that the edge's session has ended. The call is still waiting, so it is requeued.
+			// The code Stale means that the edge's session has ended while the call still waits, so the call
+			// is requeued. With any other code, the call is no longer waiting.
 			a.rollBackGrant(pending, results[i].Code == fsm.Stale)
 		}
 	}
@@ -165,8 +169,8 @@ func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time
 		return
 	}
 	att.finishCommand = nil
-	// The edge may still wait for its result to be acknowledged. Fence, the fencing token, identifies the
-	// attempt.
+	// If the edge still waits for its result to be acknowledged, tell it that the result no longer applies
+	// (codeStale). Fence, the fencing token, identifies the attempt.
 	if att.resultUnacked && att.session != nil {
 		att.session.send(newResultAck(att.ID, att.Fence, codeStale))
 		att.resultUnacked = false

@@ -14,12 +14,12 @@ import (
 type keyDigest [16]byte
 
 // keyRecord describes the first Accept (the command that enqueues a call) that used an idempotency key. It
-// has no pointers, so that the garbage collector need not scan a million keys.
+// has no pointers, so that Go's garbage collector need not scan a million keys.
 type keyRecord struct {
 	callID                raftcmd.ID
 	requestHash           raftcmd.Hash
 	expiresAtMs           int64          // the key may be reused from this time on
-	caller                raftcmd.Caller // who used the key; zero, like the fields below, in older releases' records
+	caller                raftcmd.Caller // who used the key; zero if unknown, as in older releases' records
 	functionNumberPlusOne uint32         // 1 + index into Machine.functionsByNumber; 0 if the function is not recorded
 	// isExternal marks a key from an external caller without an API key. Such callers share one quota.
 	isExternal  bool
@@ -37,8 +37,8 @@ func (k keyExpiry) expiresBefore(other keyExpiry) bool {
 		k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
 }
 
-// expiredKeysDroppedPerInsert is the number of expired keys that are dropped for each new key, so that a machine at
-// its key limit frees space without waiting for the next garbage collection.
+// expiredKeysDroppedPerInsert is the number of expired keys that are dropped for each new key, so that a
+// state machine at its key limit frees space without waiting for the next CollectGarbage command.
 const expiredKeysDroppedPerInsert = 2
 
 // digestOf returns the digest of a function's idempotency key, combined with any extra inputs.
@@ -46,6 +46,8 @@ func digestOf(function, key string, extraInputs ...string) keyDigest {
 	// Function names contain no zero byte, so the concatenation is unambiguous.
 	b := append(append([]byte(function), 0), key...)
 	for _, input := range extraInputs {
+		// The length of the key, not of the input, marks where the key ends. Digests are stored, so this must
+		// not change.
 		b = append(binary.BigEndian.AppendUint64(b, uint64(len(key))), input...)
 	}
 	sum := sha256.Sum256(b)
@@ -94,8 +96,9 @@ func (m *Machine) unexpiredKey(digest keyDigest) (k keyRecord, ok bool) {
 	return k, ok && k.expiresAtMs > m.nowMs
 }
 
-// claimKey claims the idempotency key of an Accept. It returns nil if the call is new and the key has been
-// stored. Otherwise it returns the result of the Accept.
+// claimKey stores the idempotency key of an Accept and returns nil if the call is new. Otherwise, or if the
+// key limit is reached, it returns the result of the Accept. The receiver is the Machine plus the output of
+// the log entry being applied, such as the records to write to disk.
 func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 	result, digests := a.lookupKey(cmd)
 	if result != nil {
@@ -178,7 +181,7 @@ func (m *Machine) encodeKey(k keyRecord) []byte {
 	b = binary.AppendVarint(b, k.expiresAtMs)
 	f := m.functionOf(k)
 	if f == nil {
-		return b // older releases stored no further fields
+		return b // the short form of older releases, which ends here and names no function
 	}
 	var flags byte
 	if k.isExternal {

@@ -1,16 +1,18 @@
-// Package naming translates between the names in the function table and the names under which calls are stored.
+// Package naming translates between the names in the function table, the list of all functions that SlimFaas
+// serves, and the names under which the queue stores their calls.
 //
-// On Kubernetes, the table calls a workload "api" while one namespace is watched and "api.shop" while several are.
-// A stored name must keep its meaning when that changes, so it depends only on the workload and on the home
-// namespace, which the leader records once:
+// On Kubernetes, SlimFaas watches one or more namespaces for workloads. The table calls a workload "api"
+// while one namespace is watched and "api.shop" while several are. A stored name must keep its meaning when
+// that changes, so it depends only on the workload and on the home namespace, which the Raft leader records
+// once:
 //
-//   - If one namespace was watched then, it is the home. Its workloads are stored as "api", and others as "api@shop".
-//     A dot would be ambiguous, because a workload of the home namespace may itself be called "api.shop".
-//   - If several were watched, there is no home, and every workload is stored as "api.shop".
+//   - If one namespace is watched at that moment, it is the home. Its workloads are stored as "api", and others
+//     as "api@shop". A dot would be ambiguous, because a workload of the home may itself be called "api.shop".
+//   - If several are watched, there is no home, and every workload is stored as "api.shop".
 //
-// A function's stored name therefore equals its name in the function table until the set of watched namespaces
-// changes. The two are always equal on platforms other than Kubernetes, and for functions served by workers
-// (processes that connect to SlimFaas by themselves instead of being started by it).
+// A function's stored name therefore equals its name in the function table until the set of watched
+// namespaces changes. The two are always equal on platforms other than Kubernetes, and for functions served
+// by workers (processes that connect to SlimFaas by themselves instead of being started by it).
 package naming
 
 import (
@@ -30,12 +32,12 @@ const (
 	namespaceSeparator = "@"
 )
 
-// HomeNamespaceCommand returns the command that records the home namespace, given the record of any
-// Kubernetes workload.
+// HomeNamespaceCommand returns the command that records the home namespace, given the function table's record
+// of any Kubernetes workload.
 func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
 	name := homeMarkerPrefix
-	// The record's name lacks the namespace, and so differs from its workload (name.namespace), only if a
-	// single namespace is watched.
+	// Workload always has the form name.namespace. Name differs from it only if a single namespace is
+	// watched, and that namespace then becomes the home.
 	if record.GetName() != record.GetWorkload() {
 		name += record.GetNamespace()
 	}

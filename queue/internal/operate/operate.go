@@ -18,7 +18,7 @@ import (
 
 // Exit codes of the sub-commands.
 const (
-	ExitFailed   = 1 // the command failed; the message says what is unchanged
+	ExitFailed   = 1 // the command was attempted and failed
 	ExitUsage    = 2 // the command line is invalid; nothing was attempted
 	ExitDegraded = 3 // status only: the cluster responds but is degraded
 )
@@ -48,7 +48,8 @@ type Settings struct {
 	Name, DataDir, SecretsDir string
 	Members                   []raftnode.Member
 	APIListenAddress          string // listen address of this node's API
-	// ParseMember parses one member in the form NAME=HOST[:RAFT:API:ROUTES], where the last three are ports.
+	// ParseMember parses one member in the form NAME=HOST[:RAFT:API:ROUTES]. The last three are the ports for
+	// Raft, for the API, and for the routes (connections) between the nodes' message bus servers.
 	ParseMember func(string) (raftnode.Member, error)
 	// FormatMembers formats members as a value for QUEUE_MEMBERS.
 	FormatMembers func([]raftnode.Member) string
@@ -76,7 +77,8 @@ type invocation struct {
 	log            *slog.Logger
 
 	// The remaining fields hold flag values, which newFlagSet describes. secretsDir and dataDir default to
-	// the values in Settings.
+	// the values in Settings. confirmedInstallationID is the cluster's ID, which the operator must give to
+	// confirm a recovery.
 	apiEndpoints, secretsDir, dataDir, confirmedInstallationID, transferTarget string
 	jsonOutput, force, allowEvenVoters, printAsEnvValue, addAsNonVoter         bool
 	keepOldData                                                                bool

@@ -19,9 +19,9 @@ import (
 // backlogEnv sets the number of calls that TestBacklog queues. The test is skipped if it is not set.
 const backlogEnv = "QUEUE_TEST_BACKLOG"
 
-// handleBacklogCommand runs three commands that the test sends to a node process. "fill" queues callsToQueue
-// calls, "state" returns the applied index, state hash and call count, and "payloads" reads every hundredth
-// payload.
+// handleBacklogCommand runs, inside a node process, one command that the test has sent. "fill" queues
+// callsToQueue calls, "state" returns the applied index, state hash and number of unfinished calls, and
+// "payloads" reads the request of every hundredth call from the store.
 func handleBacklogCommand(n *Node, verb string, callsToQueue uint64) string {
 	switch verb {
 	case "fill":
@@ -49,6 +49,7 @@ func handleBacklogCommand(n *Node, verb string, callsToQueue uint64) string {
 		})
 		startedAt := time.Now()
 		for _, c := range calls {
+			// Payloads are stored under the call's sequence number.
 			if payload, err := n.Payload(c.Seq); err != nil || uint32(len(payload)) != c.PayloadSize {
 				return fmt.Sprintf("payload of %d: %d bytes, %v", c.Seq, len(payload), err)
 			}
@@ -78,8 +79,8 @@ func fillBacklog(n *Node, calls uint64) error {
 	return nil
 }
 
-// proposeCallsUpTo queues calls of 1 KiB in batches of 200, numbered from the shared counter, up to
-// endCallNumber.
+// proposeCallsUpTo queues calls of 1 KiB in batches of 200, numbered from the shared counter lastCallNumber.
+// It stops at the first batch that would pass endCallNumber.
 func proposeCallsUpTo(n *Node, lastCallNumber *atomic.Uint64, endCallNumber uint64) error {
 	random := rand.NewChaCha8([32]byte{byte(rand.Uint32())})
 	for {
@@ -99,7 +100,8 @@ func proposeCallsUpTo(n *Node, lastCallNumber *atomic.Uint64, endCallNumber uint
 	}
 }
 
-// TestBacklog measures memory use and restart time with a large backlog, without the bus, dispatcher and API.
+// TestBacklog measures memory use and restart time with a large backlog of waiting calls. The processes run
+// only the Raft node, without the queue's message bus, call dispatcher and API.
 func TestBacklog(t *testing.T) {
 	calls, err := strconv.Atoi(os.Getenv(backlogEnv))
 	if err != nil {
@@ -148,6 +150,7 @@ func TestBacklog(t *testing.T) {
 	}
 	eventually(t, "a leader", func() bool {
 		for _, n := range nodes {
+			// "leading" asks whether the node is the leader and has caught up with the log.
 			if resp, _, err := n.request("leading", time.Second); err == nil && resp == "yes" {
 				return true
 			}

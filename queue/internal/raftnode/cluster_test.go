@@ -29,7 +29,8 @@ func newCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*Node, size)}
 	var members []Member
-	for i, address := range testkit.FreeAddresses(t, size) { // never reused, so no other test's leader dials them
+	// FreeAddresses does not return the addresses of recent tests, whose nodes might still dial them.
+	for i, address := range testkit.FreeAddresses(t, size) {
 		members = append(members, Member{Name: fmt.Sprintf("queue-%d", i), RaftAddress: address})
 	}
 	log := testLog(t)
@@ -149,13 +150,14 @@ func acceptCallCommands(n uint64, payload []byte) []raftcmd.Command {
 	return []raftcmd.Command{raftcmd.Accept{ID: callID(n), Function: "f", Payload: payload}}
 }
 
-// mustPropose proposes to the current leader, retrying until it succeeds. Use it for test setup only.
+// mustPropose proposes to the current leader, retrying until it succeeds. Use it for test setup only: it also
+// retries after an unknown outcome, so the commands must be safe to apply twice.
 func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	c.t.Helper()
 	var results []fsm.Result
 	eventually(c.t, "accepted proposal", func() bool {
 		r, _, err := c.nodes[c.waitForLeader()].Propose(context.Background(), commands)
-		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrOutcomeUnknown) { // retries are idempotent
+		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrOutcomeUnknown) {
 			c.t.Fatal(err)
 		}
 		results = r

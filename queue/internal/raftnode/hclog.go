@@ -44,6 +44,8 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
 	}
+	// The limiter calls the function now or within a second, unless a newer line with the same message
+	// replaces it. suppressedCount is the number of such lines that were dropped.
 	s.limiter.Write(message, func(suppressedCount int) {
 		if suppressedCount > 0 {
 			args = append(args, "repeated", suppressedCount)

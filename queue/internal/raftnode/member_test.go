@@ -96,8 +96,8 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	}
 	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	eventually(t, "the entry on the new node", func() bool { return n.AppliedIndex() >= leader.AppliedIndex() })
-	// IsNewNode in the identity file records that the node was added, as opposed to replacing a voter's lost
-	// directory.
+	// The identity file says to which node a data directory belongs. Its IsNewNode field records that the
+	// node was added to the cluster, as opposed to replacing a voter that lost its directory.
 	identity, found, err := disk.ReadIdentity(config.Dir)
 	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)

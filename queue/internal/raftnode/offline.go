@@ -76,12 +76,14 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummedLog); err != nil {
 		return nil, errors.Join(err, d.diskLog.Close())
 	}
+	// The state must reach the latest snapshot's index, because the log may lack the entries before it.
 	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(),
 		d.diskLog.PayloadReader()); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.diskLog.Close())
 	}
 	d.snapshots.StateStore = d.store
-	// The state store references payloads in the log, so it must copy them before the log is compacted.
+	// The state store references call payloads in the log, so it must copy them before the entries up to last
+	// are removed. Returning last allows all of those entries to be removed.
 	d.checksummedLog.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.CopyPayloadsFromLog(last) }
 	return d, nil
 }

@@ -42,8 +42,9 @@ func (g *logGrowth) add(logs []*raft.Log) {
 	}
 }
 
-// resetAndCountTrailingEntries resets the counters for a new snapshot, and returns how many entries the log
-// should keep after it: those in its last trailingBytes, but at least enough for one AppendEntries request.
+// resetAndCountTrailingEntries resets the counters for a new snapshot, and returns how many of the newest
+// entries the log should keep for lagging followers: as many as fit in trailingBytes, up to
+// maxTrailingEntries, but at least enough for one AppendEntries request.
 func (g *logGrowth) resetAndCountTrailingEntries(trailingBytes int64) (trailingEntries uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,8 +9,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The byte quota of a function, and of all anonymous callers together, is a percentage of the free disk space
-// plus the space that calls already use.
+// Each function has a byte quota, and all anonymous callers share another of the same size. It is a
+// percentage of the space available to calls (free plus already used), here 50 percent of 1000 bytes.
+// Anonymous callers may fill only nine tenths of a function's quota.
+//
+// An anonymous caller is an external caller without an API key. The state machine's name for it is External,
+// and the protocol's is OUTSIDE. The reason of a refusal names the exceeded quota: REASON_FUNCTION the
+// function's, and REASON_OUTSIDE the one that anonymous callers share.
 func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	t.Parallel()
 	const freeBytes = 1000 // free disk space while the queue is empty
@@ -25,10 +30,11 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 			addedByFunction: map[string]fsm.Usage{},
 		}
 		checker.quota = checker.computeQuota(freeBytes - usedBytes)
-		passedFastCheck := checker.batchFitsAllLimits([]raftcmd.Command{c})
+		fitsEveryLimit := checker.batchFitsAllLimits([]raftcmd.Command{c})
+		// detail explains a refusal, and is empty if the call is admitted.
 		reason, detail = checker.admitCommand(c)
 		if detail != "" {
-			if passedFastCheck {
+			if fitsEveryLimit {
 				t.Errorf("%d bytes of %s passed fitsEveryLimit but were refused", size, function)
 			}
 			return reason, detail
@@ -45,9 +51,9 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		wantReason  wire.Reason
 	}{
 		{"video", true, 400, 0},
-		{"video", true, 51, wire.Reason_REASON_FUNCTION}, // anonymous callers cannot use the last tenth
+		{"video", true, 51, wire.Reason_REASON_FUNCTION}, // exceeds nine tenths of video's 500 bytes
 		{"video", true, 50, 0},
-		{"other", true, 51, wire.Reason_REASON_OUTSIDE}, // they share one quota over all functions
+		{"other", true, 51, wire.Reason_REASON_OUTSIDE}, // anonymous calls to all functions exceed 500 bytes
 		{"other", true, 50, 0},
 		{"video", false, 51, wire.Reason_REASON_FUNCTION},
 		{"video", false, 50, 0},
@@ -73,15 +79,18 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	}
 }
 
-// A call of a few bytes can have a response of 1 MiB, which its caller can ask to keep for a week.
+// A call of a few bytes can have a response of 1 MiB, which its caller can ask the queue to keep for a week.
+// Such kept results may use only half of a quota, here 250 of 500 bytes, so that space remains for new calls.
 func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	t.Parallel()
 	const freeBytes = 1000 // free disk space while the queue is empty
 	m := fsm.New()
 	raftIndex, usedBytes := uint64(0), int64(0)
+	// Open the edge session to which calls are granted below. Its ID is the log index, 1.
 	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})
 	tryKeepResult := func(function string, isAnonymous bool, size int) string {
 		id := raftcmd.ID{byte(raftIndex + 1)}
+		// Leave a gap, so that this call's two log entries come after all earlier ones.
 		raftIndex += 3
 		m.Apply(raftIndex, raftcmd.Batch{Commands: []raftcmd.Command{
 			raftcmd.Accept{
@@ -106,7 +115,7 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		size        int
 		wantDetail  string
 	}{
-		{"video", true, 226, "the kept results of video"}, // anonymous callers cannot use the last tenth
+		{"video", true, 226, "the kept results of video"}, // anonymous callers get nine tenths of the 250 bytes
 		{"video", true, 225, ""},
 		{"other", true, 26, "callers from outside"},
 		{"other", true, 25, ""},

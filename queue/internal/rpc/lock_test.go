@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// laggingNode is a node whose state lacks some committed commands until a read barrier.
+// laggingNode is a Raft node that has committed the commands in unapplied, but applies them only in
+// ReadBarrier, the method that waits until the local state is up to date.
 type laggingNode struct {
 	Node
 	machine    *fsm.Machine
@@ -21,6 +22,7 @@ type laggingNode struct {
 func (n *laggingNode) View(read func(*fsm.Machine)) { read(n.machine) }
 
 func (n *laggingNode) ReadBarrier(context.Context) error {
+	// 10 is a log index after those that the test uses.
 	n.machine.Apply(10, raftcmd.Batch{Commands: n.unapplied})
 	return n.barrierErr
 }

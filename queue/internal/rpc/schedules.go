@@ -40,9 +40,11 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	// The optional key names a set of schedules, which a later put with the same key replaces as a whole.
 	key := put.GetKey()
 	put.Key = nil
+	// KindVersion is the newest version of the job commands that every cluster member can read.
 	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionIdempotencyKeys {
-		key = nil // an older node does not support keys; the result shows the caller that it was ignored
+		key = nil // the result shows the caller that the key was ignored
 	}
+	// A key arrives as a hash. HashIdempotencyKey is called only for the length of one.
 	if len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", "")) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
 	}
@@ -61,13 +63,15 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		// Neighbor holds the caller's namespaces. How far the caller is trusted can depend on the job's
-		// namespace.
+		// Neighbor holds the Kubernetes namespaces that the caller belongs to. classifyForJob returns the
+		// caller's kind (how far it is trusted) for this job, which can depend on the job's namespace.
 		callerKind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.classifyForJob(catalog,
 			findJobConfig(catalog, sched.GetJob()))
 		if !visible {
 			return jobNotFound(sched.GetJob())
 		}
+		// The run is built only to validate it. name is that of the job configuration that applies, which may
+		// be the default one.
 		name, configuration, _, refusal := buildRun(catalog, sched.GetJob(), schedule.Request, jobPermissionsOf(callerKind))
 		if refusal != nil {
 			return refusal
@@ -128,8 +132,9 @@ func linkReplacedSchedules(newSchedules, existing []*wire.JobSchedule) {
 	}
 }
 
-// checkScheduleQuota returns a refusal if the change would exceed maxSchedules, a job's quota, or the quota
-// of anonymous external callers. replaced are the schedules that the added ones supersede.
+// checkScheduleQuota returns a refusal if the change would exceed maxSchedules or a quota. The quota is
+// QuotaPercent of maxSchedules. It applies to each job, and to all external callers without an API key
+// (CALLER_KIND_OUTSIDE) together. replaced are the schedules that the added ones supersede.
 func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.OpResult {
 	quota := maxSchedules
 	if percent := s.config.QuotaPercent; percent > 0 && percent < 100 {
@@ -248,6 +253,7 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 	switch {
 	case refusal.GetCode() == wire.Code_CODE_NOT_FOUND:
 		refusal.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
+	// A different job name means that the job is gone and admitRun fell back to the default configuration.
 	case refusal == nil && fire.GetRun().GetJob() != sched.GetJob():
 		return refusalf(wire.Code_CODE_UNAVAILABLE, "%s", missingJobDetail(sched)), nil
 	}
@@ -354,6 +360,8 @@ func (s *Server) ListSchedules(
 				resp.Schedules = append(resp.Schedules, publicScheduleCopy(sched))
 			}
 		}
+		// name is empty if the job does not exist or the caller may not see it. A deleted job may still have
+		// schedules.
 		resp.Found = name != "" || len(resp.GetSchedules()) > 0
 	})
 	if err != nil {

@@ -8,8 +8,12 @@ import (
 )
 
 // RewindClock sets the state machine's clock back after it ran ahead. A schedule next fires after its last
-// due time (LastUnixMs), so a last due time that came from the fast clock is reset to the correct time. It is
-// kept if the caller chose it, or if the schedule has fired and is only slightly ahead.
+// due time (LastUnixMs), so a last due time that came from the fast clock is reset to the correct time. There
+// is no reset if the caller chose that time as the start time, or if the schedule has fired and its last due
+// time is less than three hours ahead.
+//
+// A schedule that has not fired does not record who chose the time. A whole second, or a time that the clock
+// never reached, counts as the caller's choice. The cases add 7 ms to avoid a whole second.
 func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 	const hour, day = 3_600_000, 24 * 3_600_000
 	for name, c := range map[string]struct {
@@ -36,8 +40,8 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 		}
 		fx.apply(change)
 		if c.hasFired {
-			// The arguments are the schedule, the run, the scaler's leadership term, the due time and the
-			// concurrency policy.
+			// Fire the schedule for a due time 1 ms after its creation. The arguments are the schedule, the
+			// run, the scaler's leadership term, the due time and the concurrency policy.
 			fx.apply(fireChange(1, 1, 1, fx.nowMs+1, 0))
 		}
 		fx.nowMs = correctTime
@@ -49,8 +53,8 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 		if got := fx.state().Schedule(testID(1)).GetLastUnixMs() - correctTime; got != c.wantLastDueMs {
 			t.Errorf("%s: the schedule resumes after %d ms, want %d", name, got, c.wantLastDueMs)
 		}
-		// The scaler fetches schedules by position. The two have positions 1 and 2, and a reset moves a
-		// schedule to a new, higher one.
+		// The scaler, which fires schedules, fetches those after the last position that it has seen. The two
+		// schedules start at positions 1 and 2, and a reset moves a schedule to a new, higher position.
 		if isResent, want := len(fx.state().SchedulesAfter(2)) == 1, c.wantLastDueMs == 0; isResent != want {
 			t.Errorf("%s: sent to the scaler again: %t, want %t", name, isResent, want)
 		}

@@ -62,8 +62,9 @@ func (s *State) SchedulesWithKey(key []byte, callerKind wire.CallerKind) (matchi
 	return matching
 }
 
-// putSchedules adds the schedules atomically. Schedules with an idempotency key replace all others with the
-// same key. Here and below, e is the Raft log entry being applied, through which records are written.
+// putSchedules adds the schedules atomically. If they have an idempotency key, they replace the stored
+// schedules with that key. Here and below, e is the Raft log entry being applied, through which records are
+// written.
 func (s *State) putSchedules(e *fsm.Entry, c *wire.JobPut) fsm.Result {
 	for _, sched := range c.GetSchedules() {
 		if len(sched.GetId()) != len(raftcmd.ID{}) || sched.GetJob() == "" {
@@ -117,8 +118,9 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 	return fsm.Result{ID: raftcmd.ID(schedules[0].GetId())}
 }
 
-// updateScheduleOwner sets the key and caller kind of an existing schedule that was created before all
-// cluster members supported keys, or while its caller was still classified as external.
+// updateScheduleOwner updates an existing schedule that has been submitted again. It adds the key if the
+// schedule has none, as happens while some cluster member is too old to support keys. If the schedule was
+// created by an external caller without an API key, it also takes the new caller's kind.
 func (s *State) updateScheduleOwner(e *fsm.Entry, existing *wire.JobSchedule, key []byte, callerKind wire.CallerKind) {
 	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
 	newCallerKind := existing.GetCallerKind()
@@ -200,7 +202,8 @@ func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobS
 // fireSchedule submits the run for one due time of a schedule, and atomically records that time so that it
 // cannot fire again.
 func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
-	// The epoch is the fencing token of the scaler that sent the command. A former leader's is too low.
+	// The scaler that currently leads sends this command, with its leadership term as the epoch. A command
+	// with a lower epoch than one seen before comes from a former leader, and is rejected.
 	if !s.checkAndRecordEpoch(e, c.GetEpoch()) {
 		return staleEpochResult
 	}

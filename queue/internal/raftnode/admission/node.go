@@ -10,8 +10,9 @@ import (
 )
 
 // minRefillDuration is the minimum time between a refilling node's first contact with the leader and its
-// first vote. (A node is refilling while the leader replaces its lost data directory.) By then,
-// acknowledgements that it sent before losing its directory have reached the leader.
+// first vote. (A node is refilling while the leader replaces its lost data directory.) Acknowledgements that
+// the node sent before the loss may still be in transit, and may let the leader commit more entries. The wait
+// lets them arrive, so that the node receives those entries before it votes.
 const minRefillDuration = 2 * time.Second
 
 // Node holds all inputs to one node's admission decisions: whether it may accept log entries, may vote, or
@@ -25,16 +26,17 @@ type Node struct {
 	Dir   string // data directory, used in error messages
 	State State
 	// ProgressAtStart is the node's term and, in CommitIndex, the index of its last log entry, committed or
-	// not, at the time it started. If a peer remembers more, the directory was rolled back. SetState may
-	// replace the value to disable that check.
+	// not, at the time it started. If a peer saw this node at a higher term or index before that, the
+	// directory was rolled back to an older copy. SetState may replace the value to disable that check.
 	ProgressAtStart Progress
 	// Members is the latest membership in the log, including this node. SetMembers updates it together with
 	// Peers; assigning it directly leaves Peers unchanged.
 	Members []Server
 	// Peers are the other members, by name.
 	Peers map[string]*Peer
-	// FormerPeers holds records saved before the last restart for nodes that are not members now. They are
-	// kept because log entries that this node has yet to read may make those nodes members again.
+	// FormerPeers holds the peer records (what this node remembers of each other node's progress) that were
+	// saved before the last restart, for nodes that are not members now. They are kept because log entries
+	// that this node has yet to read may make those nodes members again.
 	FormerPeers map[string]PeerRecord
 	// HasUnsavedRecords is set when the peer records have changed since they were last saved.
 	HasUnsavedRecords bool
@@ -114,8 +116,9 @@ func (n *Node) CountOtherVoters(match func(*Peer) bool) (count int) {
 	return count
 }
 
-// IsOnlyMember reports whether this node is the only member, so that no other node can be its leader. It is false
-// during a refill, when the node may be replaying a single-node membership from the cluster's past.
+// IsOnlyMember reports whether this node is the only member, so that no other node can be its leader. It is
+// false unless the node is Unconfirmed or Admitted: a node that is still receiving the log may be replaying
+// an old entry from when the cluster had one member.
 func (n *Node) IsOnlyMember() bool {
 	return (n.State == Unconfirmed || n.State == Admitted) && len(n.Members) == 1 && n.Members[0].Name == n.Name
 }
@@ -258,7 +261,8 @@ type RefillProgress struct {
 }
 
 // isComplete reports whether the node has everything that the leader had committed, including an entry from
-// the leader's own term. Until it commits such an entry, a new leader does not know the true commit index.
+// the leader's own term. That entry is required because a new leader does not know the true commit index
+// until it has committed one.
 func (p RefillProgress) isComplete() bool {
 	return p.Elapsed >= minRefillDuration && p.LeaderProgress.CommitIndex != 0 &&
 		p.AppliedIndex >= p.LeaderProgress.CommitIndex &&
@@ -294,9 +298,10 @@ func (n *Node) NextState(refill RefillProgress) (State, error) {
 	return n.State, nil
 }
 
-// nextStateFromEmpty lets the node bootstrap the cluster once all other nodes have reported empty
-// directories, which proves that no cluster exists. A large majority (four of five) would prove it too, but a
-// node starting a moment later would then find a running cluster and conclude that it had lost its data.
+// nextStateFromEmpty returns Unconfirmed, which lets the node bootstrap the cluster, once all other voters
+// have reported empty directories. That proves that no cluster exists. A large majority (four of five) would
+// prove it too, but a node starting a moment later would then find a running cluster and conclude that it had
+// lost its data. It returns an error if the other nodes already form a cluster.
 func (n *Node) nextStateFromEmpty() (State, error) {
 	otherVoterCount := len(n.OtherVoters())
 	if n.CountOtherVoters(func(peer *Peer) bool { return peer.ReportedEmptyDir }) >= otherVoterCount {
@@ -330,7 +335,7 @@ func (n *Node) lostVoterError(cluster string) error {
 }
 
 // RejoinAdvice returns the instructions that end every error about a rejected data directory. cluster is the
-// installation ID, or empty if it is not known.
+// cluster ID, which operators know as the installation ID, or empty if it is not known.
 func RejoinAdvice(cluster string) string {
 	if cluster == "" {
 		cluster = "<installation id, as GET /cluster shows it>"

@@ -16,10 +16,13 @@ const (
 // extendBatch adds further small entries to a request that has reached the library's limit on the entry
 // count.
 //
-// The library sends one request of at most MaxAppendEntries after each write, and otherwise one every 50 to
-// 100 ms. If the leader needs a lagging follower for its majority, its pending entries cannot commit and it
-// writes no new ones. Sending 1,000 entries would then take five seconds, during which no call is accepted.
-// The library reads the follower's new position from the request itself, so extending the request is enough.
+// The library sends a follower one request of at most MaxAppendEntries after each write, and otherwise one
+// every 50 to 100 ms. If the leader needs a lagging follower for its majority, the leader's pending entries
+// cannot commit, so it writes no new ones and only the timer triggers requests. A follower that is 1,000
+// entries behind would then need five seconds to catch up, during which the queue accepts no calls.
+//
+// After a successful request, the library advances the follower to the request's last entry, so it does not
+// send the added entries again.
 func (g *GuardedTransport) extendBatch(req *raft.AppendEntriesRequest) {
 	// r is nil until Raft has started.
 	r := g.raft()

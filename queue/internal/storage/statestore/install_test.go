@@ -48,10 +48,11 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(0)
+	// DurableIndex is the log index of the state on disk.
 	if _, err := os.Stat(s.path(incomingFile)); !errors.Is(err, os.ErrNotExist) || s.DurableIndex() != 2 {
 		t.Fatalf("at %d, %v", s.DurableIndex(), err)
 	}
-	// Crash before Raft has recorded the snapshot: it is discarded.
+	// Crash before Raft has recorded the snapshot, which is received with log index 5: it is discarded.
 	if err := receiveSnapshot(s, bytes.NewReader(encodedSnapshot), 5); err != nil || !s.HasIncoming() {
 		t.Fatal(err)
 	}
@@ -70,6 +71,7 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(7)
+	// flushAndLoad writes the store to disk, and loads a new state machine from it.
 	if s.DurableIndex() != 7 || flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatalf("at %d", s.DurableIndex())
 	}
@@ -87,8 +89,9 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	}
 }
 
-// A snapshot taken at index 500 is received with the index 3. A follower shares the source's log, so it keeps
-// the higher index. A backup may be restored onto any log, so it takes the given one.
+// A snapshot is taken at log index 500, and the receiver is told that its index is 3. A follower shares the
+// source's log, so it keeps the higher index. A backup may be restored onto any log, so it takes the index
+// that it is told.
 func TestInstalledIndexDependsOnPurpose(t *testing.T) {
 	t.Parallel()
 	source, m := openTestStore(t), fsm.New()
@@ -165,6 +168,7 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+	// 179 is the last log index: 90 calls were queued, and all but the last were cancelled.
 	s, err = Open(dir, 179, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -173,6 +177,7 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 	if s.Size() > sizeBefore/8 || flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatalf("%d bytes, were %d; or another state", s.Size(), sizeBefore)
 	}
+	// Payloads are stored under the call's sequence number, which is 90 for the remaining call.
 	if p, err := s.Payload(90); err != nil || string(p) != payload {
 		t.Fatalf("%d bytes, %v", len(p), err)
 	}
