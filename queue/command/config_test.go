@@ -59,6 +59,8 @@ func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 	if err != nil || len(warnings) != 0 {
 		t.Fatal(err, warnings)
 	}
+	// Keep holds the retention settings. HistoryCount, the number of succeeded and cancelled calls that are
+	// remembered, and BusAddress have their defaults.
 	if c.Node.DataDir != "/database" || len(c.Node.Members) != 3 || c.Node.Members[2].APIAddress != "c:3263" ||
 		c.Listen.BusAddress != ":4222" || c.Keep.HistoryCount != 1_000_000 {
 		t.Errorf("%+v", c)
@@ -95,6 +97,8 @@ func TestSettingsHandleCommonInputVariants(t *testing.T) {
 	}
 }
 
+// A new cluster needs 1, 3 or 5 members. With QUEUE_JOIN, the node instead waits to be added to an existing
+// cluster, so any number is valid as long as it includes another member.
 func TestEvenMemberCountRequiresJoin(t *testing.T) {
 	t.Parallel()
 	load := func(environ ...string) error {

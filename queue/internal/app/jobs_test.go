@@ -44,7 +44,8 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	change("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}})
 	const internal = wire.CallerKind_CALLER_KIND_INTERNAL
 	const preloadEnv = `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
-	// A JobNeighbor names the caller's namespaces, and the kind of caller that it counts as in all others.
+	// A JobNeighbor names the namespaces in which the caller is internal. For jobs of any other namespace,
+	// Elsewhere replaces the request's CallerKind. OUTSIDE means an external caller.
 	callerIn := func(namespace string) *wire.JobNeighbor {
 		return &wire.JobNeighbor{Namespaces: []string{namespace}, Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
 	}
@@ -136,10 +137,11 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 		}}})
 	}
 	var receivedRunIDs [][]byte
-	// Each element describes one response: how many runs it lists, and how many of them include their
-	// request. The ninth request reaches the size limit.
+	// Each element describes one response: how many runs it lists, and how many of those come with their
+	// request body. A response ends at the run whose body brings it to the size limit, which is the ninth.
 	for _, want := range []struct{ runs, requests int }{{9, 9}, {runCount, 3}, {runCount, 0}} {
-		// Queued limits the runs per job, and Read names the runs whose requests the scaler already has.
+		// Queued is the maximum number of queued runs to list per job. Read names the runs whose request
+		// bodies the scaler already has; they are listed without them.
 		resp, err := clientAs("scaler").Work(t.Context(),
 			connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: receivedRunIDs}))
 		if err != nil {

@@ -33,6 +33,8 @@ func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 	fx.acceptCall("quiet")
 	fx.acceptCall("quiet")
 	edge := fx.connectEdge("edge-0", 1)
+	// Each round, proposeUntilIdle commits the assigner's pending commands, sendGrants returns the grants
+	// that the edge receives, and respond reports the function's HTTP status for one of them.
 	var order []string
 	for range 5 {
 		fx.proposeUntilIdle()
@@ -56,7 +58,8 @@ func TestCallsAreGrantedInOrderOfAcceptance(t *testing.T) {
 	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
 	firstGrant := fx.sendGrants(edge)[0]
-	fx.assigner.finishAttempt(firstGrant, releasedResult("test"), fx.now) // given back unsent; keeps its queue position
+	// the request was never sent, so the call keeps its queue position
+	fx.assigner.finishAttempt(firstGrant, releasedResult("test"), fx.now)
 	fx.proposeUntilIdle()
 	var order []raftcmd.ID
 	for range 3 {
@@ -93,6 +96,8 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	}
 }
 
+// The function table is the leader's copy of all functions and their replicas. It is synced once it has been
+// received in full.
 func TestGrantRequiresSyncedTableAndReadyReplica(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -198,7 +203,7 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 202)
 	fx.proposeUntilIdle()
-	// The edge sends no heartbeats from here on, and the TTL of its session is 4 s.
+	// The edge's session expires after 4 s without a heartbeat, and the edge sends none from here on.
 	fx.advanceClock(3 * time.Second)
 	fx.changeLeader()
 	fx.advanceClock(3 * time.Second)
@@ -289,6 +294,8 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	}
 }
 
+// If a result's fence is beyond the last log entry that this node has applied, the node may not have seen the
+// grant yet. It must not tell the edge that the attempt is over.
 func TestResultFromUnappliedLogEntryIsNotReportedStale(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -404,6 +411,8 @@ func TestDemandReportsOnlyChanges(t *testing.T) {
 	fx.assigner.takeDemand(true, fx.now)
 	fx.setFunction("f", 1, 1, "f-0")
 	fx.acceptCall("f")
+	// A count that reaches or leaves zero is urgent: it is reported without waiting for the next periodic
+	// report.
 	if !fx.assigner.demandReportUrgent {
 		t.Error("0 → 1 is not announced")
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxReportBytes is the space for functions in one part of a demand report, which tells the scalers how many
-// unfinished calls each function has. The remainder of a bus message is ample for the other fields.
+// maxReportBytes limits the encoded size of the function entries in one part of a demand report, which tells
+// the scalers how many unfinished calls each function has. Each part is one message on the NATS bus, and 4
+// KiB of the message are left for the report's other fields.
 const maxReportBytes = wire.MaxBusMessage - 4<<10
 
 // updateCounts updates a queue's call counts for a call's state transition. A count that reaches or leaves
@@ -47,7 +48,7 @@ func (a *assigner) takeDemand(includeUnchanged bool, now time.Time) []*wire.Func
 		}
 		q.countsChanged = false
 		demands = append(demands, q.currentDemand(now))
-		// The queue is obsolete if it is empty and its function no longer exists.
+		// Forget the queue of a deleted function once it is empty and its zero counts have been reported.
 		if q.isObsolete() {
 			delete(a.queues, name)
 		}
@@ -73,10 +74,12 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 	return demands
 }
 
+// currentDemand returns the queue's call counts for a demand report. Two of the fields have similar names:
+// Awaiting counts the calls that await the function's callback, and Waiting counts the delayed calls, which
+// are scheduled for later or back off before a retry.
 func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
 		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaitingCallback,
-		// Waiting counts the delayed calls, and Awaiting those that await a callback.
 		Waiting: q.counts.delayed,
 	}
 	// NextTryInMs is the time until the earliest delayed call may be attempted.
@@ -84,7 +87,8 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 		d.HasNextTry = true
 		d.NextTryInMs = uint64(max(0, dueAtMs-now.UnixMilli()))
 	}
-	// Add the effective concurrency limit, if busy responses from the function have lowered it.
+	// Responses in which the function says that it is busy lower its concurrency limit. Report the lowered
+	// limit, if any.
 	q.addThrottleInfo(d, now)
 	return d
 }

@@ -14,8 +14,9 @@ import (
 // offers to make the first attempt itself. A grant tells an edge to make an attempt. It normally goes out on
 // the edge's stream, but a direct grant is returned in the response to the submission.
 //
-// reserved, which holds a concurrency slot, and grantResult are nil unless a Grant command was committed in
-// the log entry that accepted the call.
+// If the call can start at once, a concurrency slot is reserved for it, and a Grant command is committed in
+// the same log entry as its Accept. reserved is then that reservation, and grantResult the command's result.
+// Otherwise both are nil.
 func (fx *fixture) acceptWithDirectGrant(
 	name string, s *session,
 ) (id raftcmd.ID, reserved *pendingGrant, grantResult *fsm.Result) {
@@ -36,7 +37,8 @@ func (fx *fixture) acceptWithDirectGrant(
 // frees the reserved slot if the Grant command did not succeed.
 func (fx *fixture) completeReservation(reservation *pendingGrant, grantResult *fsm.Result) *wire.Grant {
 	if grantResult == nil || grantResult.Code != fsm.OK {
-		// The call has a sequence number only if its Accept was applied, and must then return to its queue.
+		// The second argument puts the call back in its queue. That is needed only if its Accept was applied,
+		// which gives it a sequence number.
 		fx.assigner.rollBackGrant(reservation, reservation.seq != 0)
 		return nil
 	}
@@ -124,6 +126,7 @@ func TestCallThatMustWaitGetsNoReservation(t *testing.T) {
 		"function table not synced": func(fx *fixture, _ *session) { fx.assigner.tableSynced = false },
 		"no such function": func(fx *fixture, _ *session) {
 			delete(fx.functions, "f")
+			// false means that the function has left the function table.
 			fx.assigner.setFunction(Function{Name: "f"}, false, fx.now)
 		},
 		"no ready replica":         func(fx *fixture, _ *session) { fx.setFunction("f", 1, 1) },
@@ -216,9 +219,9 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 	})
 }
 
-// A direct grant is not released while the edge reports that it is still waiting for the response to its
-// submission. If that response is lost, the grant is absent from two consecutive heartbeats, and the call is
-// then granted again on the stream.
+// The leader releases (undoes) a grant that is absent from two consecutive heartbeats of its edge. A direct
+// grant is kept while the edge reports that it is still waiting for the response to its submission. If that
+// response is lost, the grant is released, and the call is granted again on the stream.
 func TestLostDirectGrantIsResentOnStream(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

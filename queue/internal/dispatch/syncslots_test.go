@@ -20,8 +20,9 @@ func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
-// poolReport returns an edge's report of the concurrency slots that it holds and wants under one replica's
-// limit, or under the function's limit if replica is empty.
+// poolReport returns an edge's report of how many slots it holds and wants in one pool. A slot permits one
+// concurrent sync call, and a pool is the slots under one limit, which the leader divides among the edges.
+// The limit is that of the named replica, or that of the whole function if replica is empty.
 func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	p := &wire.Slots{Replica: replica, Held: held, Wanted: wanted}
 	if replica != "" {
@@ -31,8 +32,8 @@ func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	return p
 }
 
-// slotReport returns an edge's report for one function. appliedVersion identifies the last slot assignment
-// that the edge has applied.
+// slotReport returns an edge's report for one function. appliedVersion is the version of the last slot grant
+// that the edge has applied. A slot grant tells an edge its new total of slots in a pool.
 func slotReport(appliedVersion uint64, function string, pools ...*wire.Slots) *wire.SlotReport {
 	return &wire.SlotReport{Applied: appliedVersion, Functions: []*wire.FunctionSlots{{Function: function, Pools: pools}}}
 }

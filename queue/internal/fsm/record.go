@@ -8,7 +8,8 @@ import (
 // This file encodes records for the store. Records carry no version of their own: the format version of a
 // Raft snapshot applies to all of them.
 
-// Keys in BucketMeta.
+// Keys in BucketMeta, the store's bucket for machine-wide values. metaKeyInstallation holds the ID of this
+// SlimFaas installation.
 var (
 	metaKeyMachineMetadata = []byte("state") // the machine's clock, sequence counters and payloadHashSum
 	metaKeyInstallation    = []byte("installation")
@@ -17,8 +18,9 @@ var (
 var errMalformedRecord = errors.New("record is malformed")
 
 // encodeMetadata returns the record that is stored under metaKeyMachineMetadata. It holds the machine's
-// clock, the last sequence number, the last number in the order of finished calls, the last session ID or
-// lock token, and the sum of the hashes of all payloads ever stored.
+// clock, three counters, and the sum of the hashes of all payloads ever stored. lastSeq numbers calls and
+// other stored data, lastFinishOrder numbers calls as they finish, and lastToken issues both session IDs and
+// lock tokens.
 func (m *Machine) encodeMetadata() []byte {
 	b := binary.AppendVarint(make([]byte, 0, 50), m.nowMs)
 	b = binary.AppendUvarint(b, m.lastSeq)
@@ -69,6 +71,8 @@ func appendCall(b []byte, c *call) []byte {
 		b = binary.AppendUvarint(b, c.attempt.sessionID)
 		b = binary.AppendUvarint(b, c.attempt.fence)
 		b = appendString(b, c.attempt.replica)
+		// The call's state and start time from before this attempt, which are restored if the attempt is
+		// undone.
 		b = append(b, byte(c.attempt.previousState))
 		b = binary.AppendVarint(b, c.attempt.previousStartedAtMs)
 	}
@@ -138,7 +142,9 @@ func encodeCounters(counters Counters) []byte {
 	return b
 }
 
-// decodeCounters restores the totals in counters. The gauges are recomputed from the call records instead.
+// decodeCounters restores a function's cumulative totals, of which Redriven counts the dead letters that were
+// queued again. The numbers of calls currently in each state are not stored, but recomputed from the call
+// records.
 func decodeCounters(counters *Counters, value []byte) error {
 	r := recordReader{buf: value}
 	counters.Accepted = r.readUint()
@@ -149,8 +155,8 @@ func decodeCounters(counters *Counters, value []byte) error {
 	return r.checkEnd()
 }
 
-// encodeSession encodes the session of an edge or a scaler with the queue. The session's ID is the record's
-// key.
+// encodeSession encodes a session, which an edge or a scaler keeps alive with heartbeats to the queue. The
+// session's ID is the record's key.
 func encodeSession(s *Session) []byte {
 	b := appendString(nil, s.Name)
 	b = appendString(b, s.Incarnation)

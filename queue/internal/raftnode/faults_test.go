@@ -47,6 +47,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	n := c.nodes[c.waitForLeader()]
 	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	appendErr.Store(&diskFullErr)
+	// Propose a call with ID 1 and no payload.
 	if _, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil)); err == nil {
 		t.Fatal("accepted on a full disk")
 	}
@@ -70,8 +71,10 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		t.Fatal("the node kept running after a failed log write")
 	}
 	appendErr.Store(nil)
-	// The failed write leaves a marker in the directory, which makes later starts evict its files from the
-	// page cache, until one start succeeds. Checking the marker removes it, so the check uses a copy.
+	// After a failed write, the page cache may hold data that is not on disk. So the node leaves a marker
+	// file that makes the next start evict the data directory from the cache. A start that fails with a disk
+	// error leaves the marker again. EvictPageCacheIfWriteFailed reports the marker but also removes it, so
+	// it is given a copy of the directory.
 	stopAndCheckFailureMarker := func(want bool) {
 		t.Helper()
 		c.kill(0)

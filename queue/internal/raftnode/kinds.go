@@ -31,9 +31,9 @@ func kindVersions() map[string]uint8 {
 	return versions
 }
 
-// KindVersion returns the newest command version of a kind that every member can read. For a member that is
-// down, its last report is used. It returns 0 if some member does not know the kind; such commands fail with
-// ErrKindUnsupported.
+// KindVersion returns the newest command version of the named kind that every member can read. A member that
+// is down counts with the version that it last reported. If some member does not know the kind, KindVersion
+// returns 0, and proposing a command of that kind fails with ErrKindUnsupported.
 func (n *Node) KindVersion(name string) uint8 {
 	if versions := n.peers.commonKindVersions.Load(); versions != nil {
 		return (*versions)[name]

@@ -120,11 +120,12 @@ func Open(config Config) (_ *Node, err error) {
 	if n.disk, err = disk.NewDisk(config.Dir, config.DiskLimits, config.statDisk, config.Log); err != nil {
 		return nil, fmt.Errorf("checking the disk: %w", err)
 	}
-	// The state store refers to payloads in the log instead of copying them. By default, the log that is kept
-	// for that purpose is limited to a fraction of the disk.
+	// The state store refers to payloads in the Raft log instead of copying them, so old log entries must be
+	// retained. MaxPayloadLogBytes limits their size, by default to no more than a fraction of the disk.
 	if n.config.MaxPayloadLogBytes == 0 {
 		n.config.MaxPayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().TotalBytes/payloadLogDiskDivisor)
 	}
+	// The watch has one slot for each kind of log write that can be in progress at the same time.
 	n.writeWatch = disk.NewWriteWatch(logstore.WriteSlotCount)
 	if n.diskLog, err = logstore.OpenDiskLog(config.Dir, config.LogKind); err != nil {
 		// RejoinAdvice tells the operator how to replace the directory. Its argument, the installation ID, is
@@ -181,8 +182,8 @@ func Open(config Config) (_ *Node, err error) {
 	if err := n.checkDataDir(libraryConfig); err != nil {
 		return nil, err
 	}
-	// The transport's Pacer aligns the heartbeats of an idle leader to save CPU, so it is told of each
-	// append.
+	// To save CPU, the transport's Pacer delays the heartbeats of an idle leader so that they go out
+	// together. It is told of each append, so that it knows when the leader is not idle.
 	n.countedLog = &logstore.CountedLog{
 		LogStore: n.checksummedLog, FsyncsPerAppend: n.diskLog.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
@@ -204,6 +205,7 @@ func Open(config Config) (_ *Node, err error) {
 		n.campaignNow()
 	}
 	n.background.Go(func() { n.transport.ForwardIncoming(n.lifetime) })
+	// VerifyLeader is called only for its side effect, which is to make Raft send heartbeats.
 	n.background.Go(func() { n.transport.Pacer.TriggerHeartbeats(n.lifetime, func() { n.raft.VerifyLeader() }) })
 	n.background.Go(func() { n.peers.runAdmission(n.lifetime) })
 	n.background.Go(func() { n.peers.savePeriodically(n.lifetime) })
@@ -315,5 +317,5 @@ func (n *Node) OnChange(f func(index uint64, changes []fsm.Change)) { n.applier.
 
 // OnLeading registers a function that runs in its own goroutine each time this node has become leader and
 // applied everything committed before. Its context is canceled when leadership ends, or when the node's wall
-// clock is no longer trusted. The next run of f, and Stop, wait for it to return.
+// clock jumps or disagrees with that of most voters. The next run of f, and Stop, wait for it to return.
 func (n *Node) OnLeading(f func(ctx context.Context)) { n.leadership.addDuty(f) }

@@ -35,8 +35,10 @@ func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 	for round := range rounds {
 		waitForWrites("writes before the pause", 300)
 		paused := waitForLeaderProcess(t, nodes)
+		// Each node process serves a line-based test protocol at its ControlAddress. One request of any kind
+		// (here "leading") makes sure that the node has accepted the connection before it is paused.
 		conns := make([]net.Conn, readers)
-		for i := range conns { // each connection gets a goroutine in the node before the pause
+		for i := range conns {
 			c, err := net.DialTimeout("tcp", paused.config.ControlAddress, time.Second)
 			if err != nil {
 				t.Fatal(err)

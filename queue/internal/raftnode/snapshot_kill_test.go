@@ -95,6 +95,7 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 	if installsObserved == 0 {
 		t.Error("no snapshot was restored: this tests nothing")
 	}
+	// staleReads describes each read during the test that missed an acknowledged write.
 	for _, s := range history.staleReads {
 		t.Error(s)
 	}

@@ -8,9 +8,9 @@ import (
 )
 
 // Nodes poll each other's status, normally every statusInterval. While neither node's status changes, the
-// node with the lower name polls the other every idlePollInterval, and is polled back every
-// idleReversePollInterval. Each poll counts as contact for both nodes. Edges (the proxy processes) report a
-// node as down after 3 s without contact.
+// node whose name sorts first polls the other every idlePollInterval, and is polled back every
+// idleReversePollInterval. Each poll counts as contact for both nodes. idlePollInterval must stay below 3 s,
+// because edges (the proxy processes) report a node as down after that long without contact.
 const idlePollInterval, idleReversePollInterval = 2 * statusInterval, 10 * statusInterval
 
 // statusSummary is the part of a status that other nodes act on.
@@ -77,8 +77,8 @@ func (f *statusPollFilter) canSkip(ownName, peer string, now time.Time, own admi
 		interval = idlePollInterval
 	}
 	previous, admittedState := f.lastExchange[peer], admission.Admitted.String()
-	// canSkip is asked once per statusInterval. The margin of half that keeps jitter from delaying a poll by
-	// a round.
+	// canSkip is called once per statusInterval. Without the margin of half a statusInterval, a call that
+	// comes slightly early would put off a due poll until the next call.
 	if previous.own == summarizeStatus(own) && own.State == admittedState && previous.remote.state == admittedState &&
 		now.Sub(previous.polledAt) < interval-statusInterval/2 {
 		return true

@@ -80,8 +80,9 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, is
 	}
 }
 
-// NotifyWorkerWatchers wakes the watches if changes affect workers or sessions. The node must be set up to
-// call it after applying entries.
+// NotifyWorkerWatchers wakes the watches and the leader's loops if changes affect workers or sessions.
+// Sessions matter because a worker is orphaned when its edge's session ends. Register it with the node's
+// OnChange.
 func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
@@ -98,9 +99,9 @@ func (s *Server) Drain() {
 	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.isStopping = true })
 }
 
-// ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes
-// the worker names that have expired or that a workload has claimed by taking the same name. It must run
-// while this node is the leader, and returns when ctx is canceled.
+// ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes a
+// worker name when it expires, or when a workload (such as a Kubernetes Deployment) claims it by appearing as
+// a function of the same name. It must run while this node is the leader, and returns when ctx is canceled.
 func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -127,8 +128,8 @@ func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	}
 }
 
-// WatchWorkers is a long poll that returns the registered workers to a scaler once they differ from the
-// revision it knows.
+// WatchWorkers is a long poll that returns the list of registered workers to a scaler. It returns when the
+// list's revision differs from the one in the request, or when the requested wait has elapsed.
 func (s *Server) WatchWorkers(
 	ctx context.Context, r *connect.Request[wire.WatchWorkersRequest],
 ) (*connect.Response[wire.WatchWorkersResponse], error) {

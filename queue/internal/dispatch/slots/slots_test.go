@@ -26,6 +26,8 @@ func formatGrants(grants []Grant) string {
 
 func TestPlanDividesSlotsFairly(t *testing.T) {
 	t.Parallel()
+	// In a report, an edge states how many slots it holds, and how many it wants in total for its running and
+	// queued calls.
 	type report struct {
 		session      uint64
 		held, wanted uint32
@@ -110,7 +112,7 @@ type edge struct {
 	grantedSlots, usedSlots uint32
 	queuedCalls             uint32
 	appliedVersion          uint64
-	hasReported             bool // the current leader has received its initial report
+	hasReported             bool // the leader has its initial report, or the edge is new and holds no slots
 	toLeader, fromLeader    []message
 	startedCalls            int
 }
@@ -129,7 +131,8 @@ func (e *edge) newReport(initial bool) message {
 	}
 }
 
-// sendReport sends a follow-up report, unless the edge has yet to send its initial one.
+// sendReport sends a follow-up report, provided that the edge's initial report is on its way or is no longer
+// needed.
 func (e *edge) sendReport() {
 	if len(e.toLeader) > 0 || e.hasReported {
 		e.toLeader = append(e.toLeader, e.newReport(false))

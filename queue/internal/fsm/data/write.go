@@ -9,8 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Values of fsm.Result.Detail for rejected writes. A failed counter operation has the code fsm.Conflict and
-// the error message of SlimFaas for .NET instead.
+// Values of fsm.Result.Detail for rejected writes, each noted with the result code that accompanies it.
+// Failed counter operations are not listed: their code is fsm.Conflict, and their Detail is the error message
+// that SlimFaas for .NET gives.
 const (
 	DetailQuotaExceeded    = "data takes as many bytes as it may"                // fsm.Full
 	DetailTooManyKeys      = "as many idempotency keys are remembered as may be" // fsm.Full
@@ -26,7 +27,8 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	if t < tableSets || t > tableFiles || w.GetChange() == nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the write names no table or no change"}
 	}
-	// The write's Key is its idempotency key (nil if none), whose Request field is the hash of the request.
+	// The write's Key is its idempotency key, or nil. Digest is a hash of that key, and Request a hash of the
+	// request.
 	idempotencyKey := w.GetKey()
 	keyItem, keyExists := a.getItem(tableIdempotencyKeys, string(idempotencyKey.GetDigest()))
 	switch {
@@ -55,8 +57,7 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 // replayResult returns the saved result of the earlier write with the same idempotency key, or an error if
 // the requests differ.
 func replayResult(keyItem *Item, idempotencyKey *wire.DataKey) fsm.Result {
-	// Inline, the text that an item keeps in memory, is here the request hash, the ETag, a space and the
-	// Detail.
+	// applyWrite saved the request hash, the ETag, a space and the Detail in keyItem.Inline.
 	savedResult, isSameRequest := strings.CutPrefix(keyItem.Inline, string(idempotencyKey.GetRequest()))
 	if !isSameRequest {
 		return fsm.Result{Code: fsm.Invalid, Detail: DetailKeyReused}
@@ -113,6 +114,8 @@ func (a applier) prepareItem(
 ) (item *Item, detail string, rejection *fsm.Result) {
 	// EndUnixMs is the expiry time that the write asks for, or 0.
 	item = &Item{ExpiresAtMs: w.GetEndUnixMs()}
+	// Inline is a short text that stays in memory: a file's content type and name, or a value in tableSets
+	// (plain values and counters) that a counter operation may need to read.
 	if t == tableFiles {
 		item.Inline = w.GetContentType() + "\n" + w.GetName()
 	}
@@ -154,7 +157,8 @@ func (a applier) prepareItem(
 	return item, newValue, nil
 }
 
-// storeContent stores an item's content and assigns its ETag.
+// storeContent stores an item's content, unless Inline already holds it, and assigns the item's ETag. ETags
+// are the state machine's sequence numbers, so they never repeat.
 func (a applier) storeContent(t table, w *wire.DataWrite, item *Item) {
 	switch {
 	case w.GetUpload() != nil:
@@ -169,11 +173,13 @@ func (a applier) storeContent(t table, w *wire.DataWrite, item *Item) {
 	item.ETag = a.entry.NextSeq()
 }
 
-// itemFitsQuota reports whether an item of the given size can be stored under key within the quota. A write
-// that does not increase the usage always fits.
+// itemFitsQuota reports whether an item of the given size can be stored under key within the quota of
+// maxBytes. Each item counts as ChargedBytes, its size raised to a fixed minimum. A write that does not
+// increase the usage always fits.
 func (s *State) itemFitsQuota(t table, key string, size, maxBytes uint64) bool {
 	freedBytes := uint64(0)
-	// The parts of a replaced file are not freed immediately, because they may have readers.
+	// Replacing an item frees its space, unless it is a file stored in parts. Those are kept for a while,
+	// because a download may still be reading them.
 	if stored, ok := s.getItem(t, key); ok && stored.Parts == 0 {
 		freedBytes = ChargedBytes(stored.Size)
 	}

@@ -11,10 +11,10 @@ func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 	t.Parallel()
 	var c Confirmations
 	start := time.Now()
-	nodes := []string{"b", "c"}
+	voters := []string{"b", "c"}
 	wantConfirmations := func(situation string, term uint64, wantCount int) {
 		t.Helper()
-		if got, _ := c.CountSince(nodes, term, start); got != wantCount {
+		if got, _ := c.CountSince(voters, term, start); got != wantCount {
 			t.Errorf("%s: %d confirm term %d, want %d", situation, got, term, wantCount)
 		}
 	}
@@ -25,7 +25,8 @@ func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 	wantConfirmations("responses to requests sent at or before the start", 3, 0)
 	c.Record("b", start.Add(time.Millisecond), 3, 4)
 	wantConfirmations("response from a later term", 3, 0)
-	_, changed := c.CountSince(nodes, 3, start)
+	// changed is closed when the count may have changed.
+	_, changed := c.CountSince(voters, 3, start)
 	c.Record("b", start.Add(time.Millisecond), 3, 3)
 	select {
 	case <-changed:

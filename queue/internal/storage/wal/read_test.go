@@ -56,12 +56,12 @@ func TestTailFitsRequestedSize(t *testing.T) {
 			t.Errorf("of %d bytes: from %d, want %d", c.size, first, c.want)
 		}
 	}
-	for last, size := uint64(records+1), int64(0); size < 30_000; size += 500 {
+	for previousFirst, size := uint64(records+1), int64(0); size < 30_000; size += 500 {
 		first := log.FirstIndexOfTail(size)
-		if first > last || int64(records+1-first)*recordSize > size {
-			t.Errorf("of %d bytes: from %d, after %d", size, first, last)
+		if first > previousFirst || int64(records+1-first)*recordSize > size {
+			t.Errorf("of %d bytes: from %d, after %d", size, first, previousFirst)
 		}
-		last = first
+		previousFirst = first
 	}
 	if err := log.TruncateFront(10); err != nil {
 		t.Fatal(err)
