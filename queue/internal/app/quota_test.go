@@ -28,7 +28,8 @@ const (
 // delay.
 func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	t.Parallel()
-	// SharePercent caps each function, and all external callers together: here at 6 of the 12 calls.
+	// The cluster has 1 node. SharePercent caps each function, and all external callers together: here at 6
+	// of the 12 unfinished calls that the queue may hold.
 	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished, config.SharePercent = 12, 50 })
 	// The client authenticates with the role of an edge.
 	client := c.clientAs("edge", c.waitForLeader())
@@ -39,6 +40,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 		op.GetAccept().CallerKind, op.GetAccept().DelayMs = callerKind, maxDelayMs
 		return c.submit(client, op)[0]
 	}
+	// reason names the quota that rejected the call, and is 0 if the call is accepted.
 	expectResult := func(description string, r *wire.OpResult, code wire.Code, reason wire.Reason) {
 		t.Helper()
 		if r.GetCode() != code || r.GetReason() != reason {
@@ -61,6 +63,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	expectResult("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL,
 		wire.Reason_REASON_OUTSIDE)
 
+	// Each of these functions has three calls, two of them external.
 	for _, function := range []string{"f0", "f1"} {
 		cancelled, err := client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: function}))
 		if err != nil || cancelled.Msg.GetCount() != 3 {
@@ -82,6 +85,7 @@ func TestQuotaLimitsIdempotencyKeys(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.SharePercent = 4, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
 	// hash stands for the request's content: the same key with the same hash is a duplicate (GetRepeated).
+	// caller is an arbitrary string that identifies the individual caller.
 	submit := func(function, key string, hash byte, callerKind wire.CallerKind, caller string) *wire.OpResult {
 		op := acceptOp(newID(), function, "x")
 		withIdempotencyKey(key, hash)(op.GetAccept())
@@ -115,6 +119,7 @@ func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	leader := c.waitForLeader()
+	// CommonEncoding is the newest format of log entries that every node can read.
 	c.eventually("all nodes support the command encoding with callers", func() bool {
 		return leader.node.CommonEncoding() >= raftcmd.VersionWithCaller
 	})
@@ -159,8 +164,8 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// An earlier release may have stored up to QUEUE_DEAD_COUNT dead letters, all for one function. The default
-// limits must not delete them.
+// Dead letters are calls that have failed permanently. An earlier release may have stored a million of them,
+// all for one function, for up to 7 days. After an upgrade, the default limits must not delete them.
 func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	t.Parallel()
 	var c Config
@@ -189,6 +194,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 		config.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	client := c.clientAs("edge", c.waitForLeader())
+	// The call reaches its maximum age long before its delay allows a first attempt.
 	expireAtOnce := func(a *wire.Accept) { a.MaxAgeMs, a.DelayMs = 1, 60_000 }
 	deadLetterID := c.submitCallWith(client, "shop", expireAtOnce)
 	// The call becomes a dead letter after 0 attempts.

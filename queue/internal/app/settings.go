@@ -18,11 +18,13 @@ import (
 // settingsPrefix is the prefix of the environment variables, for use in error messages.
 const settingsPrefix = "QUEUE_"
 
-// Node holds the settings that identify this node, its cluster and its directories. The doc tags in this file
-// are the descriptions that users see. In them, the "bus" is the embedded NATS server, "routes" are the
-// connections between the nodes' NATS servers, and a "dead" call is one that failed permanently and is kept
-// as a dead letter. The queue's clients are edges, which proxy requests, and scalers, which set replica
-// counts.
+// Node holds the settings that identify this node, its cluster and its directories.
+//
+// The doc tags in this file are the descriptions that users see. They use these terms:
+//   - A "function" is a deployed service, and a "call" is a request to it that the queue stores for delivery.
+//   - A "dead" call has failed permanently and is kept as a dead letter.
+//   - "Edges", which proxy requests, and "scalers", which set replica counts, are the queue's clients.
+//   - The "bus" is the embedded NATS server, and "routes" are the connections between the nodes' NATS servers.
 type Node struct {
 	Name    string  `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
 	DataDir string  `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
@@ -76,15 +78,18 @@ type Retention struct {
 	MaxUploadBytes uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
 	// UploadIdle is how long an upload may go without a new part before it is dropped.
 	UploadIdle time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
-	// StatsBytes limits the size of the call statistics.
+	// StatsBytes limits the size of the call statistics, which are time series. A "step" is one interval of
+	// such a series.
 	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
-	// StoreBytes limits the total size of the values and files in the /data API.
+	// StoreBytes limits the total size of the key-value store and the file store that are served under the
+	// URL path /data, which is unrelated to DataDir.
 	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 
 	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
-	// disconnected. A worker is a client that connects to an edge to receive calls.
+	// disconnected. A worker is a client that connects to an edge to receive calls. A "key holder" is a
+	// client that is identified by its API key.
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
 
@@ -99,7 +104,8 @@ type Safety struct {
 	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
 	// DiskBallast is the size of the ballast file in bytes.
 	DiskBallast int64 `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
-	// Rejoin is the installation ID of the cluster from which a member that lost its data may copy the state.
+	// Rejoin lets a member that has lost its data copy the state from the other nodes. Its value must be the
+	// installation ID, the unique ID of their cluster.
 	Rejoin string `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
 }
 

@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// putPartOp returns the operation that stores one part of a call's body for the edge (proxy process) with
-// this session ID. id is the ID of the call, and parts are numbered from 0.
+// putPartOp returns the operation that stores one part of a call's body. id is the ID of the call, and parts
+// are numbered from 0. session is the ID under which the uploading edge (proxy process) is registered with
+// the queue.
 func putPartOp(id []byte, session uint64, number uint32, data []byte) *wire.Op {
 	return &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{Id: id, Session: session, Number: number, Data: data}}}
 }
@@ -37,7 +38,8 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 	client := c.clientAs("edge", leader)
 	// Function "f" has the default settings and one ready replica, "f-0".
 	c.putFunction("f", nil, "f-0")
-	// "a" identifies this start of the edge process, which accepts 10 attempts at once.
+	// "a" identifies this start of the edge process, which accepts 10 attempts at once. edge.welcome is the
+	// queue's first message to it, which carries the session ID.
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	body := bytes.Repeat([]byte("0123456789abcdef"), (2*wire.PartSize+wire.PartSize/2)/16)
 	id := newID()
@@ -134,16 +136,20 @@ func TestUploadLimits(t *testing.T) {
 		op   *wire.Op
 		want wire.Code
 	}{
+		// Invalid parts: a malformed call ID, no data, too much data.
 		{putPartOp([]byte("short"), edge.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_INVALID},
 		{putPartOp(firstID, edge.welcome.GetSession(), 0, nil), wire.Code_CODE_INVALID},
 		{putPartOp(firstID, edge.welcome.GetSession(), 0, make([]byte, wire.PartSize+1)), wire.Code_CODE_INVALID},
+		// The session is unknown.
 		{putPartOp(firstID, edge.welcome.GetSession()+100, 0, []byte("x")), wire.Code_CODE_STALE},
+		// After 8 of the 10 bytes of MaxUploadBytes, 3 more do not fit, but 2 do.
 		{putPartOp(firstID, edge.welcome.GetSession(), 0, []byte("12345678")), wire.Code_CODE_OK},
 		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("123")), wire.Code_CODE_FULL},
 		{dropUploadOp(secondID), wire.Code_CODE_NOT_FOUND},
 		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
 		{dropUploadOp(secondID), wire.Code_CODE_OK},
 		{dropUploadOp([]byte("short")), wire.Code_CODE_INVALID},
+		// The part count and the size must both be set, and must match the upload (1 part, 8 bytes).
 		{acceptUploadOp(firstID, 1, 0, 0), wire.Code_CODE_INVALID},
 		{acceptUploadOp(firstID, 0, 8, 0), wire.Code_CODE_INVALID},
 		{acceptUploadOp(firstID, 2, 8, 0), wire.Code_CODE_CONFLICT},

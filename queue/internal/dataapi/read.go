@@ -18,15 +18,16 @@ import (
 // maxLongPollDuration limits the duration of a long poll.
 const maxLongPollDuration = time.Minute
 
-// serveItem responds with a value or a file. If the request has a wait time, it is a long poll: with
-// If-None-Match it waits until the response would not be a 304, and without it until the item exists.
+// serveItem responds with an item, which is a value or a file, depending on the request's table. If the
+// request has a wait time, it is a long poll: with If-None-Match it waits until the response would not be a
+// 304, and without it until the item exists.
 func (r *dataRequest) serveItem(ctx context.Context) error {
 	if err := r.checkID(); err != nil {
 		return err
 	}
 	s := r.service
 	key := datafsm.ItemKey{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.itemID)}
-	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // unparsable tags are ignored: they may be another server's
+	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // an unparsable tag may be another server's, so it is no error
 	ifMatch, _ := parseETags(r.GetIfMatch())
 	deadline := time.Now().Add(
 		time.Duration(min(r.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))) * time.Millisecond)
@@ -130,6 +131,7 @@ func contentDisposition(name string) string {
 		}
 		return c
 	}, name)
+	// A valid item ID has only letters, digits and "._-", so a name of that form needs no quotes.
 	if !data.ValidID(asciiName) {
 		asciiName = `"` + asciiName + `"`
 	}

@@ -56,17 +56,20 @@ type RaftNode interface {
 	Term() uint64
 }
 
-// Table is this node's copy of the function table. Its methods do not block.
+// Table is this node's copy of the function table, the list of deployed functions with their settings and
+// replicas. Its methods do not block.
 type Table interface {
-	// Function returns the function whose calls are stored under the given name (see package naming).
+	// Function looks up a function by its stored name, the name under which the queue stores its calls.
+	// Depending on the function's namespace, that may differ from its name in the table (see package naming).
 	Function(storedName string) (Function, bool)
 	// ByTableName returns the function that has this name in the function table.
 	ByTableName(name string) (Function, bool)
-	// Synced reports whether the copy has ever been complete.
+	// Synced reports whether the initial load of the table has finished. It stays true even if the copy later
+	// falls behind.
 	Synced() bool
 }
 
-// Bus publishes demand reports and change hints.
+// Bus publishes demand reports and change hints over NATS.
 type Bus interface {
 	Publish(subject string, m proto.Message) error
 }
@@ -80,8 +83,8 @@ type Config struct {
 	Names  *naming.Resolver
 	Bus    Bus
 	Limits Limits
-	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
-	// or "" if it can. If it is nil, there is no quota.
+	// CheckResponseQuota returns the reason why the function's response to c, of the given size, cannot be
+	// stored for the caller to fetch, or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
 	// LeaderRedirect returns the message that redirects an edge to the current leader.
 	LeaderRedirect func() *wire.NotLeader
@@ -123,8 +126,8 @@ func (d *Dispatcher) RunAsLeader(ctx context.Context) {
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		// Stored names are relative to the home namespace, the Kubernetes namespace whose functions are
-		// stored without a suffix.
+		// Stored names have a namespace suffix, except in one Kubernetes namespace, the home namespace. The
+		// state machine records which one that is.
 		d.config.Names.LoadHomeNamespace(m)
 		a = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
 		a.lookupByTableName = d.config.Table.ByTableName
@@ -223,6 +226,7 @@ func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 				if !a.tableSynced && d.config.Table.Synced() {
 					a.markTableSynced(now)
 				}
+				// The system clock may have been adjusted, which changes when delayed calls are due.
 				a.recheckWallClock(now)
 			})
 		case <-ctx.Done():
@@ -317,6 +321,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 // released.
 func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 	for {
+		// Each is the log index of the latest change that has not been announced yet, or 0 if there is none.
 		var overrideOrLockIndex, jobsIndex uint64
 		d.withAssigner(a, func(time.Time) {
 			overrideOrLockIndex, a.overrideOrLockChangedIndex = a.overrideOrLockChangedIndex, 0
@@ -356,8 +361,9 @@ func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err er
 	return d.assigner.renewSession(id, incarnation, time.Now()), nil
 }
 
-// CommandForCallback returns the command that finishes an attempt according to the function's callback. found is false
-// if the call has no attempt in progress for this function.
+// CommandForCallback returns the command that finishes an attempt according to its callback, the request in
+// which a function that responded with 202 later reports success or failure. found is false if the call has
+// no attempt in progress for this function.
 func (d *Dispatcher) CommandForCallback(
 	id raftcmd.ID, function string, success bool,
 ) (f raftcmd.Finish, found bool, err error) {
@@ -370,9 +376,9 @@ func (d *Dispatcher) CommandForCallback(
 	return f, found, nil
 }
 
-// CommandForWorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
-// progress, hasAttempt is true and the command finishes that attempt. Otherwise only the command's Outcome is
-// meaningful.
+// CommandForWorkerResult returns the command for the status that a worker, a client that connects to an edge
+// to receive calls, has reported for a call. If an attempt is in progress, hasAttempt is true and the command
+// finishes that attempt. Otherwise only the command's Outcome is meaningful.
 func (d *Dispatcher) CommandForWorkerResult(
 	id raftcmd.ID, function string, status uint32,
 ) (f raftcmd.Finish, hasAttempt bool, err error) {
@@ -418,7 +424,8 @@ func (d *Dispatcher) IsIdle() bool {
 }
 
 // LongestWaits returns, for each function with due calls, the longest time that one of them has waited for an
-// attempt. It returns nil while this node is not the leader. It must be called inside the node's View.
+// attempt. A call is due once any delay before its next attempt has passed. LongestWaits returns nil while
+// this node is not the leader, and must be called inside RaftNode.View.
 func (d *Dispatcher) LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,7 +2,7 @@ package dispatch
 
 import "time"
 
-// Limits controls what the queue retains, and for how long. A count of 0 means no limit.
+// Limits controls what the queue retains, and for how long. In the Max fields, 0 means no limit.
 type Limits struct {
 	// FinishedCallRetention is how long succeeded and cancelled calls are retained. It is at least
 	// minFinishedCallRetention.

@@ -13,8 +13,8 @@ const (
 	// maxEdgeCapacity caps the number of grants that an edge may ask to have at a time. A grant is the
 	// permission to make one attempt to deliver a call.
 	maxEdgeCapacity = 8192
-	// lostGrantThreshold is how many times in a row an edge must list its grants without a certain grant
-	// before that grant is considered lost.
+	// lostGrantThreshold is the number of consecutive lists of an edge's grants from which a grant has to be
+	// missing before it is considered lost.
 	lostGrantThreshold = 2
 	// maxErrorBytes is the maximum length of the error message that is stored with a call.
 	maxErrorBytes = 500
@@ -45,7 +45,8 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 	}
 	delete(a.sessions, s.ID)
 	a.closeStream(s)
-	// Free the concurrency slots that the edge held for sync calls.
+	// Sync calls, which the edge proxies without queueing them, also count towards a function's concurrency
+	// limit. Free the slots that the edge held for them.
 	a.releaseSessionSlots(s, now)
 	for _, att := range s.attempts {
 		a.finishAttempt(att, noResponseResult("edge lost"), now)
@@ -53,7 +54,8 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 }
 
 // findSession returns the live session with the given name and incarnation (the ID of one run of the
-// process), or nil.
+// process), or nil. A session with isExpiring set is not live: it has already timed out, and only the log
+// entry that ends it is outstanding.
 func (a *assigner) findSession(name, incarnation string) *session {
 	for _, s := range a.sessions {
 		if s.Name == name && s.Incarnation == incarnation && !s.isExpiring {
@@ -93,6 +95,7 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 		Session: s.ID, TtlMs: uint64(s.ttl().Milliseconds()), Node: node,
 	}}}})
 	a.reconcileGrants(s, hello.GetHeld(), now)
+	// The slot report lists the concurrency slots that the edge holds for sync calls.
 	a.handleInitialSlotReport(s, hello.GetSlots(), now)
 	for _, item := range unsent {
 		if item.grant != nil {
@@ -158,7 +161,11 @@ func (a *assigner) handleHeartbeat(s *session, heartbeat *wire.HeldHeartbeat, no
 // reconcileGrants compares the list of grants that an edge holds with the leader's attempts. It withdraws
 // obsolete grants, and releases those that the edge has repeatedly failed to list.
 func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time.Time) {
-	// A fence (fencing token) is the log index that tells the attempts of one call apart.
+	// A fence (fencing token) is the log index that tells the attempts of one call apart. A grant whose fence
+	// is above appliedIndex cannot be judged, because this node has not applied that entry yet.
+	//
+	// Edges also submit new calls to the queue, and the response may carry the grant for the first attempt, a
+	// direct grant. An edge that awaits such a response lists the call with fence 0.
 	fenceByCallID := make(map[raftcmd.ID]uint64, len(edgeGrants))
 	for _, edgeGrant := range edgeGrants {
 		id, ok := parseCallID(edgeGrant.GetId())
@@ -167,7 +174,7 @@ func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time
 		}
 		fenceByCallID[id] = max(fenceByCallID[id], edgeGrant.GetFence())
 		if edgeGrant.GetFence() == 0 {
-			continue // the edge is still waiting for the response to its submission
+			continue // the edge has no grant yet, so there is nothing to withdraw
 		}
 		if att := s.attempts[id]; (att == nil || att.Fence != edgeGrant.GetFence()) &&
 			edgeGrant.GetFence() <= a.appliedIndex {
@@ -183,7 +190,7 @@ func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time
 			continue
 		}
 		if ok && fence == 0 && att.isDirectGrant {
-			continue // a direct grant travels in the response to the submission, which may still be on its way
+			continue // the response that carries the grant may still be on its way
 		}
 		if !att.grantSent || att.finishCommand != nil {
 			continue
@@ -196,9 +203,9 @@ func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time
 	}
 }
 
-// handleResult handles the result of an attempt from an edge. isFenceUnapplied is true if the attempt's
-// fencing token, a log index, is newer than anything this node has applied, so that the node cannot evaluate
-// the result.
+// handleResult handles the result of an attempt from an edge. In the wire types, a "try" is an attempt and an
+// "answer" is the function's response. isFenceUnapplied is true if the attempt's fencing token, a log index,
+// is newer than anything this node has applied, so that the node cannot evaluate the result.
 func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.Time) (isFenceUnapplied bool) {
 	id, ok := parseCallID(reported.GetId())
 	if !ok {
@@ -222,6 +229,8 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much
 	}
+	// The edge gave the call back unsent, usually because it has newer information about the replica. Avoid
+	// that replica for a while.
 	if result.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && att.finishCommand == nil {
 		att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
 	}
@@ -229,10 +238,12 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	return false
 }
 
-// finishForCallback returns the command that finishes an attempt according to its callback. A function that
-// responds with 202 reports the result later in a callback, which may overtake that response. It returns
-// false if the call has no attempt in progress for this function.
-func (a *assigner) finishForCallback(
+// commandForCallback builds, but does not propose, the command that finishes an attempt according to its
+// callback. The second result is false if the call has no attempt in progress for this function.
+//
+// A callback is the request in which a function that responded with 202 later reports success or failure. It
+// may reach the queue before the edge has reported the 202.
+func (a *assigner) finishForCallback /*→commandForCallback*/ (
 	id raftcmd.ID, function string, success bool, now time.Time,
 ) (raftcmd.Finish, bool) {
 	att := a.attempts[id]

@@ -6,15 +6,18 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// collectGarbage deletes expired responses, finished calls, dead letters, idempotency keys, sessions and
-// replica overrides. cmd.Limit bounds the work, in approximate store operations, and 0 means no limit. The
-// result has HasMore set if the limit left work undone.
+// collectGarbage deletes expired responses, finished (succeeded or cancelled) calls, dead letters (calls that
+// have failed permanently), idempotency keys, sessions and overrides (replica counts set by operators).
+// cmd.Limit bounds the work, in approximate store operations, and 0 means no limit. The result has HasMore
+// set if the limit left work undone.
 func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 	remainingWork := int64(cmd.Limit)
 	if cmd.Limit == 0 {
 		remainingWork = math.MaxInt64
 	}
-	// A response is retained for a limited time after its call has finished, if the caller asked for that.
+	// If the caller asked for it, the function's response is retained for a limited time after the call has
+	// finished. During that time the call is in the heap callsByResponseExpiry instead of finishedCalls, the
+	// list of finished calls from oldest to newest.
 	for ; remainingWork > 0 && a.hasExpiredResponse(); remainingWork-- {
 		a.expireResponse()
 	}
@@ -101,6 +104,7 @@ func (a *applier) dropCall(c *call) {
 		a.finishedCalls.remove(c)
 	}
 	a.dropResponse(c)
+	// The backlog holds only queued calls, so every finished call is in this map.
 	delete(a.callsOutsideBacklog, c.id)
 	// With a nil key and record, this removes the call from the state hash.
 	a.updateCallHash(c, nil, nil)

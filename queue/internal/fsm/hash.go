@@ -7,15 +7,16 @@ import (
 
 // A record is a key and its value in one bucket (key space) of the store. The hash of the state is the sum of
 // the hashes of its records, so the order of records does not matter. Each operation subtracts the hash of
-// the old record and adds that of the new one. Payloads are not kept in memory, so their hashes cannot be
-// subtracted. Instead, the machine's metadata record (metaKeyMachineMetadata) holds the sum of the hashes of
-// all payloads ever stored.
+// the old record and adds that of the new one. Payloads, the stored requests of calls, are not kept in
+// memory, so their hashes are unknown when they are deleted. They are therefore never subtracted: the
+// machine's metadata record (metaKeyMachineMetadata) holds the sum of the hashes of all payloads ever stored.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// recordHashMap holds the current hash of each record by recordHashKey. It omits calls, idempotency keys and
-// the records of those pluggable state machines (see Kind) that set SuppliesRemovedValues, whose old hashes
-// can be recomputed on removal.
+// recordHashMap holds the current hash of each record by recordHashKey, so that it can be subtracted later.
+// It omits the records whose hash is available otherwise: calls carry theirs in storedHash, those of
+// idempotency keys are recomputed, and a Kind (pluggable state machine) that sets SuppliesRemovedValues
+// passes in the old value when it deletes a record.
 type recordHashMap map[string]uint64
 
 func recordHashKey(bucket Bucket, key []byte) string {
@@ -39,6 +40,7 @@ func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
 		bucket == BucketMeta && string(key) == string(metaKeyMachineMetadata) {
 		return
 	}
+	// In this bucket, the first byte of a key is the number of the Kind that owns the record.
 	if bucket == BucketKindRecords && len(key) > 0 && m.kindByNumber(key[0]).suppliesRemovedValues {
 		if value != nil { // Entry.DeleteWithValue has already subtracted the hash of a deleted record
 			m.recordHashSum += recordHash(bucket, key, value)

@@ -1,6 +1,7 @@
 // Package natsserver embeds the NATS server that every queue node runs. Together the servers form the bus, a
-// core NATS cluster without persistence. Each role (edge, queue or scaler) authenticates with one nkey, a
-// NATS key pair, and may use only the subjects that it needs. No other package imports nats-server.
+// core NATS cluster without persistence. A client has one of three roles: edge (proxies requests), scaler
+// (sets replica counts) or queue. Each role authenticates with one nkey, a NATS key pair, and may use only
+// the subjects that it needs. No other package imports nats-server.
 package natsserver
 
 import (
@@ -27,7 +28,7 @@ const (
 	maxUnansweredPings = 2
 	maxPendingBytes    = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
 	maxClients         = 4096    // edges and scalers, with headroom for reconnects after a fault
-	maxSubscriptions   = 64      // per client: fixed subjects and an inbox
+	maxSubscriptions   = 64      // per client: fixed subjects and one for replies
 	authTimeoutSeconds = 2.0
 	tlsTimeoutSeconds  = 2.0 // for a handshake
 	writeTimeout       = 5 * time.Second

@@ -16,31 +16,33 @@ import (
 func TestRunOnSignalSchedule(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		startedAt, wake, checkTimesMs := time.Now(), notify.NewSignal(), make(chan int64, 100)
+		startedAt, wake, callTimesMs := time.Now(), notify.NewSignal(), make(chan int64, 100)
 		go runOnSignal(t.Context(), wake, membershipResyncInterval, func() (retry bool) {
-			checkTimesMs <- time.Since(startedAt).Milliseconds()
-			return len(checkTimesMs) < 3
+			callTimesMs <- time.Since(startedAt).Milliseconds()
+			return len(callTimesMs) < 3
 		})
 		for _, ms := range []time.Duration{1510, 1520, 1530} {
 			time.AfterFunc(ms*time.Millisecond, wake.Send)
 		}
 		<-time.After(3500 * time.Millisecond)
 		var got []int64
-		for len(checkTimesMs) > 0 {
-			got = append(got, <-checkTimesMs)
+		for len(callTimesMs) > 0 {
+			got = append(got, <-callTimesMs)
 		}
-		// The signal at 1530 ms arrives after the one at 1520 ms was consumed, so it causes its own check.
-		// Idle checks are aligned on whole seconds.
+		// The first two calls ask for a retry. The signal at 1530 ms arrives after the one at 1520 ms was
+		// consumed, so it causes its own call. The periodic calls are aligned on whole seconds.
 		if want := []int64{0, 100, 200, 1000, 1510, 1610, 1710, 2000, 3000}; !slices.Equal(got, want) {
 			t.Errorf("checks at %v ms, want %v", got, want)
 		}
 	})
 }
 
-// The periodic resync is only a safety net. Every node must notice membership changes without it.
+// A node rereads the Raft membership every membershipResyncInterval, but only as a safety net. Every node
+// must notice membership changes without that.
 func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) { c.membershipResyncInterval = time.Hour })
+	// Give the cluster its ID.
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	waitForAllNodes := func(what string, cond func(*Node) bool) {
 		t.Helper()
@@ -73,6 +75,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 	waitForAllNodes("member", func(n *Node) bool { return n.peers.admissionState() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
 	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
+	// ClockSkews has one entry for each peer that has responded.
 	waitForAllNodes("answers of both others", func(n *Node) bool {
 		return n.peers.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
 	})

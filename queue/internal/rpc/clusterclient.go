@@ -67,9 +67,9 @@ func NewClusterClient(
 // Close closes idle connections.
 func (p *ClusterClient) Close() { p.client.CloseIdleConnections() }
 
-// PullTable yields the pages of the function table from the leading scaler or, if that is unknown or failed
-// the last time, from another queue node. sinceVersion is the version of the table that the caller already
-// has.
+// PullTable yields the pages of the function table. It asks the leading scaler, or another queue node if no
+// leading scaler is known or the previous pull from it failed. sinceVersion is the version of the table that
+// the caller already has.
 func (p *ClusterClient) PullTable(
 	ctx context.Context, sinceVersion *wire.Version,
 ) iter.Seq2[*wire.PullResponse, error] {

@@ -15,7 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReadData serves a read-only request of the /data API.
+// ReadData serves a read-only request of the /data API, the HTTP API for stored values and files. An edge
+// (proxy process) forwards the request, and relays the HTTP response in DataResponse.Answer to its client.
 func (s *Server) ReadData(
 	ctx context.Context, r *connect.Request[wire.DataRequest],
 ) (*connect.Response[wire.DataResponse], error) {
@@ -33,9 +34,11 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
-	// Prepare calls the function if it needs up-to-date state to validate the write.
+	// Prepare returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
+	// validate the write, it runs the callback, whose read barrier waits until all committed entries are
+	// applied.
 	write, refusal, err := su.server.data.Prepare(r, func() error {
-		if su.readBarrierDone { // one barrier covers all writes of the batch, which arrived before it
+		if su.readBarrierDone { // all writes of the batch arrived before the first barrier, so one is enough
 			return nil
 		}
 		su.readBarrierDone = true
@@ -95,8 +98,8 @@ func (s *Server) RunDataSweeper(ctx context.Context) { s.data.RunSweeper(ctx) }
 // DataSummary implements httpapi.Queue. It summarizes the stored values and files.
 func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
-// addFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
-// operation instead.
+// addFileCommand adds c, a command of a file upload, to the batch. err is the error from building c: if it is
+// not nil, the operation is refused instead.
 func (su *submission) addFileCommand(opIndex int, c raftcmd.Command, err error) {
 	switch {
 	case err != nil:

@@ -28,10 +28,10 @@ func newTwoNamespaceCatalog(t *testing.T) *wire.JobConfigure {
 	return catalog
 }
 
-// As with functions, a caller that is internal by its address is internal only for the jobs of its own
-// namespace. A principal describes a caller by its kind and, optionally, a JobNeighbor that lists the
-// caller's namespaces. JobNeighbor.Elsewhere is the caller's kind in all other namespaces, and LockedOut
-// denies it access there.
+// Private jobs are visible only to internal callers. A caller that counts as internal because of its source
+// IP address does so only for the jobs of its own namespaces. A principal describes a caller by its kind and,
+// optionally, a JobNeighbor that lists those namespaces. JobNeighbor.Elsewhere is the caller's kind in all
+// other namespaces, and LockedOut denies it access there.
 func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	t.Parallel()
 	catalog := newTwoNamespaceCatalog(t)
@@ -78,6 +78,9 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	}
 }
 
+// In each case, creator has created a schedule for job, and caller asks for it under the job name
+// requestedName. Anonymous callers see only schedules that anonymous callers created. The job "gone" is not
+// in the catalog.
 func TestScheduleVisibility(t *testing.T) {
 	t.Parallel()
 	catalog := newTwoNamespaceCatalog(t)
@@ -123,7 +126,7 @@ func TestScheduleVisibility(t *testing.T) {
 			t.Errorf("the schedule in the configuration of %s is found", c.job)
 		}
 	}
-	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
+	catalog.Jobs = catalog.GetJobs()[:4] // remove the default configuration
 	for caller, want := range map[principal]bool{
 		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: apiKeyCaller}: false, teamACaller: false,
 	} {

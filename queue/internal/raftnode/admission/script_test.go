@@ -15,21 +15,26 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// TestScripts runs the scripts in testdata against one node named "a". A script consists of blocks separated
-// by empty lines; each block has input lines, "----", and the expected output. An input line is a command
-// followed by key=value fields. The commands are:
-//   - "start": start the node on a data directory. identity= (node name), epoch=, refilled and new describe its
-//     identity file, copy= is the epoch in the log's copy of that file, and log means that there is a Raft log.
-//     rejoin and join are the node's settings.
+// TestScripts runs the scripts in testdata against one node named "a". They check its admission state, which
+// decides whether it may accept log entries and vote. A script consists of blocks separated by empty lines;
+// each block has input lines, "----", and the expected output. An input line is a command followed by
+// key=value fields. The commands are:
+//   - "start": start the node on a data directory. In the directory's identity file, identity= is the node
+//     name, epoch= counts the starts, new marks a node that joins, and refilled means that a refill (the
+//     leader copying its data into the directory) is still in progress. copy= is the epoch in the log's copy
+//     of that file, log means that there is a Raft log, and at= is the node's term/last index. rejoin, join
+//     and others= (the number of other members) are the node's settings.
 //   - "members a,b,c+": set the membership; + marks a non-voter.
-//   - "NAME says": deliver a status response from NAME. standing= is its admission state, cluster= its cluster ID,
-//     at= its term/commit, and life= its incarnation. known= is the term/commit that it remembers of this node, and
-//     asker= is this node's role in its membership.
+//   - "NAME says": deliver a status response from NAME. standing= is its admission state, cluster= its
+//     cluster ID, at= its term/commit, and life= the ID of its current process. known= is the term/commit
+//     that it remembers of node "a", and asker= is the role of "a" in the membership that NAME knows.
 //   - "NAME leads": deliver, with the same fields, the status of a leader whose messages this node rejects.
-//   - "filled": set how far the leader has refilled the directory: seconds= leader=term/commit applied= term=.
+//   - "filled": set the progress of the refill. seconds= is its duration so far, leader= the leader's
+//     term/commit, applied= the node's applied index, and term= the term of the node's own entry at the
+//     leader's commit index.
 //   - "next": advance the admission state until it is stable.
-//   - "take NAME": print which messages from NAME are accepted. silent means that a disk write is stalled, and full
-//     that the disk is full.
+//   - "take NAME": print which messages from NAME are accepted. silent means that a disk write is stalled,
+//     and full that the disk is full.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
@@ -118,6 +123,8 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 		}
 	case words[0] == "take":
 		diskHealth := DiskHealth{WriteStalled: f["silent"] != "", DiskFull: f["full"] != ""}
+		// The names are in the order of the MessageType constants. "The order to stand" is Raft's TimeoutNow,
+		// which tells a node to start an election.
 		for messageType, name := range []string{
 			"a request for its vote", "the order to stand", "heartbeats", "entries", "a snapshot",
 		} {
@@ -149,8 +156,6 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 }
 
 func (s *scriptRunner) startNode(out *strings.Builder, f lineFields) {
-	// others= is the number of other members in the settings. In the identity file, epoch= counts the starts
-	// on the directory, and refilled means that the leader is still copying its data into it.
 	d := Directory{
 		Path: "/data", NodeName: "a", HasLog: f["log"] != "", RejoinRequested: f["rejoin"] != "",
 		JoinRequested:    f["join"] != "",

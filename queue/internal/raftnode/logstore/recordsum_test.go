@@ -14,6 +14,7 @@ func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 	t.Parallel()
 	diskLog := openTestLog(t, t.TempDir(), LogSegments)
 	defer diskLog.Close()
+	// "Offline" means that no Raft node runs on the log.
 	log := NewOfflineLog(diskLog)
 	older := raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: "2-4", Index: 4, Term: 2}
 	newer := older

@@ -10,7 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A repeat is an AppendEntries request without entries that is identical to the previous one.
+// A repeat is an AppendEntries request without entries that is identical to the previous one in its pipeline,
+// the leader's stream of requests to one follower. It can be skipped if the follower is healthy: no heartbeat
+// has failed since the previous request, and the last response is younger than a third of the election
+// timeout.
 func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	t.Parallel()
 	type message = raft.AppendEntriesRequest
@@ -83,6 +86,7 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 			Stream: unreachableStream{make(chan struct{})}, Logger: hclog.NewNullLogger(),
 		})
 		defer func() { _ = network.Close() }()
+		// guarded and p are the wrappers under test. Only the requests that p does not skip reach inner.
 		guarded := newTestTransport(t, network)
 		inner := &countedPipeline{}
 		p := newGuardedPipeline(guarded, "follower", inner)

@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// Kinds are pluggable state machines, which earlier releases do not have. Such a release can open the file
-// until it contains a kind's record. After that, it must reject the file rather than lose the record.
+// Kinds are pluggable state machines, which earlier releases do not have. Such a release can open the store's
+// bbolt file as long as no kind has written a record to it. After that, the file's format version must be
+// higher, so that the release rejects the file rather than lose the record.
 func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -39,6 +40,7 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	if got := version(); got != fileVersionBase {
 		t.Errorf("without a kind: version %d", got)
 	}
+	// The key is the number of the kind, 1, followed by the kind's own key, "a".
 	commit(2, fsm.Op{Bucket: fsm.BucketKindRecords, Key: []byte{1, 'a'}, Value: []byte("record")})
 	if got := version(); got != fileVersionWithKinds {
 		t.Errorf("with a record of a kind: version %d", got)

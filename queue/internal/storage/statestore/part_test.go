@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// The parts of a large request body can be read individually, from memory and from the file. Deleting the
-// call deletes them and frees their space.
+// The parts of a large request body can be read individually, both before and after they are flushed to the
+// store's file. Deleting the call deletes them and frees their space.
 func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	t.Parallel()
 	s, m := openTestStore(t), fsm.New()
@@ -31,8 +31,8 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	const partCount, partBytes = 40, 256 << 10 // more than fits into the in-memory write buffer
 	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, partBytes) }
 	id := raftcmd.ID{1}
-	// An upload belongs to the session of an edge (a proxy process), which is kind 1. The session's ID is the
-	// index of this log entry, 1.
+	// An upload belongs to a session, the registration of a process with the queue. Kind 1 says that the
+	// process is an edge (a proxy). The session's ID is the index of this log entry, 1.
 	commit(raftcmd.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
 	for n := range partCount {
 		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
