@@ -10,9 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// uncommittedSequenceFloor returns the node's sequence floor if the replicated state's counter is still below
-// it, and otherwise 0. ETags come from that counter. A restore from a backup sets the counter back, so the
-// restored node gets a floor, a minimum for the counter, that keeps ETags from being issued twice.
+// uncommittedSequenceFloor returns this node's sequence floor, or 0 if it has none or the replicated state
+// has already reached it.
+//
+// ETags come from a counter in the replicated state, the sequence. A restore from a backup sets the counter
+// back, so the restored node gets a floor: a minimum for the counter that keeps ETags from being issued
+// twice.
 func (s *Service) uncommittedSequenceFloor() uint64 {
 	floor := s.node.SequenceFloor()
 	if floor == 0 {
@@ -26,9 +29,10 @@ func (s *Service) uncommittedSequenceFloor() uint64 {
 	return floor
 }
 
-// commitSequenceFloor raises the replicated counter to the node's sequence floor, once every member supports
-// that command. Each write carries the floor as well, but that is not enough: if no write happens, the next
-// leader may be a node that was added after the restore and does not know the floor.
+// commitSequenceFloor proposes a command that raises the replicated counter to the node's sequence floor. It
+// waits until every member supports such a command, and retries until it succeeds or ctx ends. Each write
+// carries the floor as well, but that is not enough: if no write happens, the next leader may be a node that
+// was added after the restore and does not know the floor.
 func (s *Service) commitSequenceFloor(ctx context.Context) {
 	for floor := s.uncommittedSequenceFloor(); floor != 0; floor = s.uncommittedSequenceFloor() {
 		// Version2 is the command version that introduced SequenceFloor.

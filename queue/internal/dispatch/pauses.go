@@ -11,10 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/hold"
 )
 
-// pauseTracker tracks when operators paused functions, because that time does not count towards a call's
-// maximum age. The state machine stores a pause as an override (normally a replica count set by an operator)
-// with a special function name, which package hold parses. The stored expiry of a call never changes; the
-// leader extends it before it decides that the call has expired.
+// pauseTracker tracks when operators paused functions, because paused time does not count towards a call's
+// maximum age. The expiry stored with a call ignores pauses, so the leader adds the paused time to it before
+// deciding that the call has expired.
+//
+// The state machine has no record type for pauses. It stores them as overrides, which otherwise hold replica
+// counts set by operators. In such an override, the Function field is a special name that describes the
+// pause; package hold parses it.
 type pauseTracker struct {
 	byOverrideName    map[string]hold.Pause
 	byFunction        map[string][]hold.Pause // cache, sorted by start; nil if it must be rebuilt
@@ -57,13 +60,15 @@ func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 	return p.byFunction[naming.Qualified(function)]
 }
 
-// extendExpiry returns a call's expiry, moved by the time for which its function was paused. It returns 0 if the call
-// has no maximum age, or if its function was paused before it expired and still is.
+// extendExpiry returns a call's expiry, postponed by the time for which its function was paused. It returns 0
+// if the call cannot expire at present: either it has no maximum age (expiresAtMs is 0), or a pause that
+// began before the expiry has not ended yet.
 func (p *pauseTracker) extendExpiry(function string, enqueuedAtMs, expiresAtMs int64) int64 {
 	if expiresAtMs == 0 {
 		return 0
 	}
-	// Paused time before countedUntil precedes the call or has already been added.
+	// Only paused time after countedUntil is added. Any earlier paused time either precedes the call or was
+	// added for an overlapping pause.
 	countedUntil := enqueuedAtMs
 	for _, pause := range p.pausesOf(function) {
 		switch {
@@ -79,7 +84,8 @@ func (p *pauseTracker) extendExpiry(function string, enqueuedAtMs, expiresAtMs i
 	return expiresAtMs
 }
 
-// onOverrideChanged handles a changed override. If it is a pause, the suspended expiries are checked again.
+// onOverrideChanged handles a changed override. A change to a pause may let the calls in suspendedExpiries
+// expire, so they return to the heap of expiries to be checked again.
 func (a *assigner) onOverrideChanged(override fsm.Override, now time.Time) {
 	if !a.pauses.applyOverride(override) {
 		return

@@ -13,12 +13,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// For any order of events, no limit is exceeded, every concurrency slot belongs to an attempt or to a grant
-// that is being proposed, every call that is not running is in its function's queue, and all calls eventually
-// finish.
+// For any order of events, no limit is exceeded, every concurrency slot belongs to an attempt or to a
+// proposed grant (the Raft command that starts an attempt), every call that is not running is in its
+// function's queue, and all calls eventually finish.
 func TestRandomEventsPreserveInvariants(t *testing.T) {
-	// Sequential only skips this CPU-heavy, single-goroutine test under the race detector. It is unrelated to
-	// t.Parallel.
+	// Despite its name, Sequential does not conflict with t.Parallel. It skips the test under the race
+	// detector, because the test is CPU-heavy and has only one goroutine.
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(60) {
@@ -43,6 +43,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			}
 			switch random.IntN(18) {
 			case 16, 17:
+				// Accept a call and grant its first attempt in the same proposal (a direct grant). The
+				// proposal fails in one of three ways, or succeeds.
 				if directAttempt := fx.acceptWithDirectGrantAndFault(names[random.IntN(3)], edge,
 					proposalFault(random.IntN(4))); directAttempt != nil {
 					sentAttempts = append(sentAttempts, directAttempt)
@@ -88,6 +90,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			case 8:
 				if len(sentAttempts) > 0 {
 					sentAttempt := sentAttempts[random.IntN(len(sentAttempts))]
+					// The function reports success or failure in a callback, as it does after responding with
+					// 202.
 					if f, ok := fx.assigner.finishForCallback(sentAttempt.ID, sentAttempt.Function, random.IntN(2) == 0, fx.now); ok {
 						fx.commit(f)
 					}
@@ -105,10 +109,11 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 					uncommittedBatches = append(uncommittedBatches, b)
 				}
 			case 10:
+				// Only one edge renews its session, so the other's may expire.
 				fx.advanceClock(time.Duration(random.IntN(3000))*time.Millisecond, edges[random.IntN(2)])
 			case 11:
-				// The edge reports the complete list (Listed) of the grants that it holds, and the list is
-				// empty.
+				// The edge reports that it holds no grants: Listed marks the heartbeat's empty list as
+				// complete.
 				fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Listed: true}, fx.now)
 			case 12:
 				fx.setFunction(names[random.IntN(3)], 1+random.IntN(4), 1+random.IntN(2), "x-0", "x-1")
@@ -155,7 +160,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 func (fx *fixture) checkInvariants(seed uint64) {
 	fx.t.Helper()
 	slots := map[*functionQueue]int{}
-	// A session's load is the number of its edge's pending grants and undecided attempts.
+	// A session's load is the number of its edge's proposed grants, plus its attempts that have no outcome
+	// yet.
 	load := map[*session]int{}
 	for _, att := range fx.assigner.attempts {
 		if att.holdsSlot {
@@ -206,6 +212,8 @@ func (fx *fixture) checkInvariants(seed uint64) {
 		if s.load != load[s] {
 			fx.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
 		}
+		// attemptsHash must summarize the session's attempts, because it is compared with a hash in the
+		// edge's heartbeats. Fence is an attempt's fencing token.
 		var hash uint64
 		for _, att := range s.attempts {
 			hash += grantHash(att.ID, att.Fence)

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestAssignerIsPure enforces the separation of the package's two layers, file by file: the assigner, which
-// decides where and when calls are delivered, and the Dispatcher, which drives it. Only files with methods of
-// Dispatcher may do I/O, read the clock or start goroutines. All other files hold decision logic, which takes
-// the time as an argument and must not refer to the Dispatcher.
+// The package has two layers: the assigner decides where and when calls are delivered, and the Dispatcher
+// drives it. This test checks that each file belongs to one layer. Only files with methods of Dispatcher may
+// do I/O, read the clock or start goroutines. All other files hold decision logic, which takes the time as an
+// argument and must not refer to the Dispatcher.
 func TestAssignerIsPure(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {

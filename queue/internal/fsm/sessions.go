@@ -2,14 +2,15 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// sessionState holds the sessions of edges and scalers, and the locks that they hold.
+// sessionState holds the sessions and their locks. A session is the registration of a running edge (a proxy)
+// or scaler with the queue. It is live until it is closed or expires.
 type sessionState struct {
 	sessions       map[uint64]*Session // live and expired sessions by ID
 	sessionsByName map[string]uint64   // session IDs; a name has at most one session
 	locks          map[string]Lock
 }
 
-// applySessionCommand applies a session or lock command as part of the log entry that a is applying. handled
+// applySessionCommand applies a session or lock command, as part of the applier's current log entry. handled
 // is false for any other command.
 func applySessionCommand(a *applier, cmd raftcmd.Command) (r Result, handled bool) {
 	switch cmd := cmd.(type) {
@@ -50,8 +51,7 @@ func loadSessionRecord(m *Machine, op Op) (handled bool, err error) {
 	}
 }
 
-// expiredBeforeCutoff reports whether the session expired before the cutoff time of cmd, which therefore
-// drops it.
+// expiredBeforeCutoff reports whether the session expired long enough ago for cmd to delete it.
 func (s *Session) expiredBeforeCutoff(cmd raftcmd.CollectGarbage) bool {
 	return s.Expired && s.EndedUnixMs < cmd.FinishedBeforeUnixMs
 }
@@ -64,8 +64,9 @@ func (a *applier) dropExpiredSessions(cmd raftcmd.CollectGarbage) {
 	}
 }
 
-// openSession opens a session, and replaces any other of the same name. If the same incarnation (run of the
-// process) already has a live session, that session's ID is returned instead.
+// openSession opens a session, replacing any other of the same name, and returns its ID in IssuedID. If that
+// name already has a live session of the same incarnation (run of the process), it returns that session's ID
+// instead.
 func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	if cmd.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}
@@ -87,8 +88,8 @@ func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	return Result{IssuedID: session.ID}
 }
 
-// endSession ends a live session. A closed session is deleted, whereas an expired one is kept until it is
-// garbage-collected.
+// endSession ends a live session. If cmd.Expired is set, the session timed out, and it is kept until it is
+// garbage-collected. Otherwise its owner closed it, and it is deleted.
 func (a *applier) endSession(cmd raftcmd.EndSession) Result {
 	s, ok := a.sessions[cmd.Session]
 	if !ok || s.Expired {
@@ -158,6 +159,8 @@ func (m *Machine) CheckAcquireLock(cmd raftcmd.AcquireLock) Result {
 	return Result{}
 }
 
+// acquireLock gives the lock to the session, and returns the lock's fencing token in IssuedID. A session that
+// already holds the lock gets the same token again.
 func (a *applier) acquireLock(cmd raftcmd.AcquireLock) Result {
 	if rejection := a.CheckAcquireLock(cmd); rejection.Code != OK {
 		return rejection

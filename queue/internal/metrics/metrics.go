@@ -1,5 +1,6 @@
-// Package metrics exports the state of a queue node to Prometheus. Related values are consistent: the
-// counters of all calls, and the Raft index at which they hold, are read from the state machine in one step.
+// Package metrics exports the state of a queue node to Prometheus. The counters of all calls are read from
+// the state machine in one step, together with the Raft index of that state, so they are consistent with each
+// other.
 package metrics
 
 import (
@@ -36,8 +37,9 @@ type Node interface {
 	DiskStatus() (space disk.Space, level disk.Level, ballast int64)
 	// WriteStallDuration returns the duration of a disk write that is taking too long, or 0 if there is none.
 	WriteStallDuration() time.Duration
-	// VotingStatus reports whether this node takes part in elections: it must be a Raft voter, and its data
-	// directory must be known to be complete. admissionState names the state of the latter check.
+	// VotingStatus reports whether this node takes part in elections. For that it must be a Raft voter, and
+	// have passed admission, the check that its data directory is complete. admissionState names how far
+	// admission has got.
 	VotingStatus() (isVoting bool, admissionState string)
 	// StateFileSize returns the size of the state file and the free space within it, in bytes.
 	StateFileSize() (file, free int64)
@@ -91,8 +93,9 @@ func newFunctionDesc(name, help string) *prometheus.Desc {
 
 func newDesc(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, nil, nil) }
 
-// Metric descriptors. The call metrics of each function satisfy this equation, at the Raft index that
-// slimfaas_queue_applied_index reports:
+// Metric descriptors. A dead call (a dead letter) has failed permanently, and a redriven one was put back
+// into the queue by an operator. The call metrics of each function satisfy this equation, at the Raft index
+// that slimfaas_queue_applied_index reports:
 // accepted + redriven = succeeded + dead + cancelled + queued + running + waiting.
 var (
 	callsAccepted     = newFunctionDesc("slimfaas_async_accepted_total", "Calls accepted.")
@@ -144,7 +147,8 @@ var (
 	commitIndex = newDesc("slimfaas_queue_commit_index",
 		"Raft index a majority has, as far as this node knows.")
 	concurrencySlotsInUse = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
-	// A grant is the Raft command that starts an attempt of a call.
+	// A grant is the Raft command that starts an attempt of a call, and an edge is the proxy that makes the
+	// attempt. A first attempt may be granted in the same log entry that accepts the call.
 	pendingGrants           = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
 	attemptsGrantedOnAccept = newDesc("slimfaas_queue_direct_tries_total",
 		"First tries that went with the accept of their call, by this node as leader: "+
@@ -213,8 +217,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var dataMetrics []prometheus.Metric
 	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
-		// usePublicNames needs the home namespace, the Kubernetes namespace whose workloads are stored
-		// without a suffix. This call caches it from the state machine, which it does not change.
+		// The call of usePublicNames below needs the home namespace, the Kubernetes namespace whose workloads
+		// are stored without a suffix. LoadHomeNamespace reads it from the state machine and caches it in
+		// Names.
 		c.sources.Names.LoadHomeNamespace(m)
 		index, hash, functions = m.AppliedIndex(), m.Hash(), m.Counters()
 		unfinished, finished, deadCalls = m.CallCounts()
@@ -245,7 +250,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		if f.Counters == (fsm.Counters{}) {
 			continue
 		}
-		// Awaiting calls have had a 202 response and wait for the function's callback.
+		// Awaiting counts the calls to which the function responded with 202, and whose result it has yet to
+		// report in a callback.
 		gauge(callsQueued, float64(f.Queued), f.Function)
 		gauge(callsRunning, float64(f.Running+f.Awaiting), f.Function)
 		gauge(callsWaitingForRetry, float64(f.Waiting), f.Function)
@@ -303,10 +309,10 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	counter(busOverruns, c.sources.BusClient.Overruns())
 }
 
-// usePublicNames replaces the names in functions, which are those under which calls are stored, with the
-// names that operators see. It returns oldestWait keyed by the new names. Two deleted functions may have the
-// same public name. The later one then gets an "@" appended, because a duplicate series would fail the
-// scrape.
+// usePublicNames changes the names in functions, in place, from those under which calls are stored to those
+// that operators see. It returns oldestWait keyed by the new names. If two functions have the same public
+// name, as deleted ones may, the second in the slice gets an "@" appended, because a duplicate series would
+// fail the scrape.
 func (c Collector) usePublicNames(
 	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
 ) map[string]time.Duration {

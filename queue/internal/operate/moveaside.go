@@ -77,8 +77,8 @@ func listContents(dir string) ([]os.DirEntry, error) {
 	return contents, nil
 }
 
-// lockFiles locks the regular files among entries. It fails while a node runs in dir, because a node locks
-// its Raft log.
+// lockFiles takes an exclusive lock on each regular file among entries. A running queue node holds such a
+// lock on its Raft log, so lockFiles fails if a node is using dir.
 func lockFiles(dir string, entries []os.DirEntry) (unlock func(), err error) {
 	var files []*os.File
 	unlock = func() {

@@ -37,6 +37,7 @@ func writeNoteCommands(name, text string, expiresAtMs int64) []raftcmd.Command {
 	return []raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
 
+// Apply runs a write command or the command "expire". HasMore in the result asks for "expire" to be repeated.
 func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if bytes.Equal(body, []byte("expire")) {
 		for name, n := range book.notes { // deletes one expired note per command
@@ -53,7 +54,8 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "unknown note command"}
 	}
 	name, text, _ := bytes.Cut(body[9:], []byte("="))
-	// The note's name serves as an idempotency key, so a second write returns the first one's result.
+	// The note's name serves as an idempotency key, so a second write is reported as a duplicate. ClaimKey
+	// takes the key in the form of an Accept command, but queues no call.
 	if earlierResult := e.ClaimKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()),
 		AcceptOptions: raftcmd.AcceptOptions{
 			Key: string(name), KeyExpiresUnixMs: e.NowUnixMs() + 1e6,
@@ -82,6 +84,7 @@ func (book *notebook) Load(key, value []byte) error {
 	return nil
 }
 
+// CleanupCommand returns the command that deletes expired notes, or nil if there are none.
 func (book *notebook) CleanupCommand(nowUnixMs int64) []byte {
 	for _, n := range book.notes {
 		if n.expiresAtMs <= nowUnixMs {
@@ -96,8 +99,10 @@ func (book *notebook) CleanupCommand(nowUnixMs int64) []byte {
 func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
+		// Compact the log early, so that a lagging node needs a snapshot.
 		config.SnapshotBytes, config.TrailingBytes, config.MaxPayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
+	// KindVersion is the newest version of a kind's commands that every member can read.
 	waitForKindSupport := func() {
 		t.Helper()
 		eventually(t, "all nodes to learn that their peers support the kind", func() bool {
@@ -221,8 +226,8 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 	}
 }
 
-// Clusters are upgraded one node at a time, and a command of a kind that a member does not know would stop
-// that member.
+// A node stops when it meets a command of a kind that it does not know. Clusters are upgraded one node at a
+// time, so such commands must be refused until all members know the kind.
 func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
@@ -238,8 +243,9 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 			t.Errorf("%s: %v", situation, err)
 		}
 	}
-	// reportVersions simulates a status poll in which the named peer reports its kind versions. This node's
-	// own status is empty. setMembers then recomputes the versions that all members share.
+	// reportVersions simulates a status request in which the named peer reports its kind versions. The empty
+	// Status argument stands for this node's own. setMembers then recomputes the versions that all members
+	// share.
 	reportVersions := func(name string, versions map[string]uint8) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", KindVersions: versions,

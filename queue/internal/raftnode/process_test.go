@@ -35,7 +35,8 @@ type processConfig struct {
 	Dir              string
 	ControlAddress   string // where the node serves the control protocol; see runNodeProcess
 	UseDefaultLimits bool   // use the production log limits instead of small ones
-	// SnapshotEntries defaults to 500. PayloadBytes is the size of each proposed payload and defaults to 7.
+	// SnapshotEntries is the number of log entries that triggers a snapshot. It defaults to 500 unless
+	// UseDefaultLimits is set. PayloadBytes is the size of each proposed payload and defaults to 7.
 	SnapshotEntries int
 	PayloadBytes    int
 }
@@ -54,10 +55,10 @@ func TestMain(m *testing.M) {
 
 // runNodeProcess runs one node until its standard input is closed, as happens when the test exits.
 //
-// The test controls it with a protocol of one line in each direction:
+// The test sends it one-line commands over TCP. The commands and their one-line responses are:
 //
-//	propose ID  ok, none (not submitted) or unknown
-//	read ID     yes, no or none (the linearizable read failed)
+//	propose ID  ok (call ID is queued), none (never reached Raft) or unknown (may be committed)
+//	read ID     yes (call ID exists), no, or none (the linearizable read failed)
 //	leading     yes or no
 //	hash        hash of the payloads and the state
 //	ids         IDs of all unfinished calls, separated by spaces
@@ -199,11 +200,12 @@ func payloadChecksum(n *Node) (sum uint64, err error) {
 	})
 	for _, seq := range seqs {
 		payload, err := n.Payload(seq)
-		if err != nil && !errors.Is(err, statestore.ErrNotFound) { // deleted in the meantime
+		// A missing payload is not an error: it may have been deleted since the calls were listed.
+		if err != nil && !errors.Is(err, statestore.ErrNotFound) {
 			return 0, err
 		}
-		// The factor ties each checksum to its call's sequence number. It is odd, so that overflow loses no
-		// bits.
+		// Multiplying by the sequence number makes the sum depend on which call has which payload. The factor
+		// is made odd, because multiplication by an odd number is reversible even if it overflows.
 		sum += uint64(crc32.ChecksumIEEE(payload)) * (seq | 1)
 	}
 	return sum, nil

@@ -14,8 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// addPutPart adds the command that stores one part of an upload to the batch. The upload is either a file, or
-// the large body of a call that is submitted once all parts are stored.
+// addPutPart adds the command that stores one part of an upload to the Raft batch of a Submit request.
+// opIndex is the position of p among the request's operations. The upload is either a file of the /data API,
+// or the large body of a call that is submitted once all parts are stored.
 func (su *submission) addPutPart(p *wire.PutPart, opIndex int) {
 	// If the ID is malformed, parseID refuses this operation. Here and below, 1 is the number of operations
 	// to refuse, starting at opIndex.
@@ -38,8 +39,9 @@ func (su *submission) addPutPart(p *wire.PutPart, opIndex int) {
 		MaxUploads: maxUploads,
 	}
 	if c := &su.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-		// Apply the quota for external callers without an API key. Otherwise they could block all uploads
-		// with bodies that they never finish.
+		// External callers without an API key get only a share of each limit. Otherwise they could block all
+		// uploads with bodies that they never finish. quotaOf returns 0 if no quota applies, and the full
+		// limit then stays.
 		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads),
 			part.MaxUploads)
 	}
@@ -61,11 +63,13 @@ func (su *submission) addDropUpload(d *wire.DropUpload, opIndex int) {
 var errAttemptNotRunning = connect.NewError(connect.CodeNotFound,
 	errors.New("no try of this call with this fence is under way, or it has no body of its own"))
 
-// ReadPayload streams the body of a running attempt. It reads a part only after sending the previous one, so
-// only one part is in memory however slow the function is. The stream fails when the attempt ends.
+// ReadPayload streams the request body of a running attempt. It reads a part only after sending the previous
+// one, so only one part is in memory however slowly the function receives it. If the attempt ends and the
+// body is deleted meanwhile, the stream fails.
 //
-// The read need not confirm the leadership first. The request names the attempt by its fence (a fencing
-// token). If that matches, this node has applied the start of the attempt, and a body never changes.
+// Stale state cannot produce a wrong body, so the node does not ask the others to confirm that it still
+// leads. The request names the attempt by its fence (a fencing token). If the fence matches, this node has
+// applied the start of the attempt, and a body never changes.
 func (s *Server) ReadPayload(
 	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest],
 	stream *connect.ServerStream[wire.ReadPayloadResponse],
@@ -111,8 +115,8 @@ func (s *Server) ReadPayload(
 	return nil
 }
 
-// runningAttemptBody returns the body of the call if the attempt with this fence is still running, and
-// otherwise nil.
+// runningAttemptBody returns the body of the call if the attempt with this fence is still running. It returns
+// nil if it is not, or if the call has no body that was uploaded in parts.
 func (s *Server) runningAttemptBody(id raftcmd.ID, fence uint64) (body *fsm.Body) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if c, ok := m.Call(id); ok && c.State == fsm.Running && c.Fence == fence {

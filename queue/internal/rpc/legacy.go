@@ -14,8 +14,8 @@ import (
 )
 
 // This file has the RPCs with which edges (the proxies) of older releases list and change async calls and
-// dead letters. Current edges forward the operator's HTTP request with the Ask RPC instead. Both ways use
-// leaderAPI, which implements the operations.
+// dead letters (calls that failed permanently). Current edges instead wrap the operator's HTTP request in a
+// single RPC, named Ask. The handlers of both call leaderAPI, which implements the operations.
 
 // ListCalls lists unfinished calls, oldest first.
 func (s *Server) ListCalls(
@@ -93,8 +93,8 @@ func parseSelection(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
 	switch state := r.GetState(); state {
 	case wire.CallState_CALL_STATE_UNSPECIFIED:
 	case wire.CallState_CALL_STATE_RUNNING, wire.CallState_CALL_STATE_AWAITING:
-		// An AwaitingCallback call waits for the function to report its result. Users see both states as
-		// running.
+		// In the state AwaitingCallback, the function has responded with 202 and has yet to report the
+		// result. Users see that state as running too.
 		selection.States = []fsm.State{fsm.Running, fsm.AwaitingCallback}
 	case wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING:
 		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers; WAITING is fsm.Delayed

@@ -17,7 +17,7 @@ import (
 const (
 	// RoleEdge is a proxy process, which submits and delivers calls.
 	RoleEdge = "edge"
-	// RoleQueue is another queue node, or an operator's queue command.
+	// RoleQueue is another queue node, or the queue's command-line tool as run by an operator.
 	RoleQueue = "queue"
 	// RoleScaler is the process that starts and stops replicas.
 	RoleScaler = "scaler"
@@ -39,7 +39,7 @@ func roleOfOp(op *wire.Op) string {
 	}
 }
 
-// roleOfSession returns the role that opens sessions of kind k, or "" if k is unknown.
+// roleOfSession returns the role that opens sessions of the given kind, or "" if the kind is unknown.
 func roleOfSession(kind wire.SessionKind) string {
 	switch kind {
 	case wire.SessionKind_SESSION_KIND_EDGE:
@@ -63,10 +63,10 @@ func authorizeOps(role string, ops []*wire.Op) error {
 	return nil
 }
 
-// ownsSession reports whether the client that sent this Submit request opened the session (its registration
-// with the queue): it has the role for the session's kind, and knows the incarnation, the secret ID of the
-// process that opened it. It returns true for an unknown session, for which the state machine then returns an
-// error.
+// ownsSession reports whether the client that sent this Submit request opened the session that c would close.
+// A session is a process's registration with the queue. Its owner has the role for the session's kind, and
+// knows its incarnation, the secret ID of that process. For an unknown session it returns true, and leaves it
+// to the state machine to report the error.
 func (su *submission) ownsSession(c *wire.CloseSession) bool {
 	isOwner := true
 	su.server.config.Node.View(func(m *fsm.Machine) {
@@ -78,7 +78,8 @@ func (su *submission) ownsSession(c *wire.CloseSession) bool {
 }
 
 // isSessionNameTaken reports whether a live session of another kind (edge or scaler) has the requested name.
-// Opening the new session would end the existing one.
+// A new session replaces any other of the same name, so without this check an edge could end a scaler's
+// session, or the reverse.
 func (su *submission) isSessionNameTaken(request *wire.OpenSession) (isTaken bool) {
 	su.server.config.Node.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(request.GetName())

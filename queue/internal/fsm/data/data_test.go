@@ -66,6 +66,7 @@ func (fx *fixture) write(w *wire.DataWrite) fsm.Result {
 	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
 }
 
+// putPart stores a part of the upload with the given ID. The upload expires (EndUnixMs) 50 ms later.
 func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
 	fx.t.Helper()
 	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: fx.nowMs + 50}
@@ -76,7 +77,7 @@ func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
 // download is in progress.
 func (fx *fixture) removeExpired() {
 	fx.t.Helper()
-	// Expire limits the work of one command, so several may be needed.
+	// The value of Expire limits how many items one command removes, so several commands may be needed.
 	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).HasMore {
 	}
 	for _, seq := range slices.Collect(fx.state().DeletedFileSeqs) {
@@ -90,6 +91,7 @@ func (fx *fixture) restart() {
 	loaded, err := fsm.Load(fx.machine.AppliedIndex(), func(yield func(fsm.Op) error) error {
 		for b, pairs := range fx.store {
 			for _, key := range slices.Sorted(maps.Keys(pairs)) {
+				// Payloads stay in the store and are not loaded into the machine.
 				if fsm.Bucket(b) == fsm.BucketPayload {
 					break
 				}
@@ -115,7 +117,8 @@ func (fx *fixture) restart() {
 func (fx *fixture) readValue(id string) (content string, it Item) {
 	// "" is the namespace.
 	it, _ = fx.state().Get(setsTable, Key("", id), fx.nowMs)
-	// Seq is the key of the stored content. Empty and numeric values have none.
+	// Seq is the sequence number under which the content is stored as a payload. It is 0 for empty and
+	// numeric values, whose content is in Inline.
 	if it.Seq == 0 {
 		return it.Inline, it
 	}
@@ -239,6 +242,8 @@ func (fx *fixture) wantEmpty() {
 func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
+	// increment adds 1 to a counter, under an idempotency key that expires in 10 ms. key and request stand in
+	// for the hashes of that key and of the HTTP request.
 	increment := func(key, request string) fsm.Result {
 		return fx.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
 			Digest: []byte(key), Request: []byte(request), EndUnixMs: fx.nowMs + 10, MaxKeys: 2,
@@ -277,6 +282,7 @@ func TestStorageQuota(t *testing.T) {
 	fx.wantCode("a counter", fx.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
 	fx.wantCode("a part", fx.putPart("u", 0, 1), fsm.Full)
 	fx.wantCode("a value that grows", fx.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
+	// Lower the quota below what is already stored.
 	fx.maxBytes = 0
 	fx.wantCode("a value that does not grow",
 		fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
@@ -306,6 +312,8 @@ func TestFileUploadIsAtomic(t *testing.T) {
 
 	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
 	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.nowMs+50)), fsm.OK)
+	// The replaced file's two parts remain until they are freed. The abandoned upload and the new file have
+	// one payload each.
 	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 ||
 		fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
 		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().UsedBytes())

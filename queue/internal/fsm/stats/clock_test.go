@@ -13,7 +13,7 @@ import (
 func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	fx := newFixture(t)
 	oneCall := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{Calls: 1}}}
-	// A scaler announces that it has become the leader, and then reports a replica count (a Level).
+	// A scaler's report starts with termStart when it has just become the leader. A Level is a replica count.
 	termStart := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
 	oneReplica := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
 	// Sender 1 reports while the clock is 30 days ahead. The clock is then corrected, and sender 2 reports.
@@ -33,6 +33,7 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
+	// The state rebuilt from the stored records must equal the one in memory, which fx embeds.
 	loaded := fx.reloadState()
 	if !proto.Equal(loaded.meta, fx.meta) ||
 		!proto.Equal(loaded.functions["f"].StatsFunction, fx.functions["f"].StatsFunction) {
@@ -42,7 +43,8 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 		t.Fatalf("a new scaler's report: %+v", r)
 	}
 	fx.nowMs += minuteMs
-	// The ranges are the periods that statistics cover: the last hour and the last week.
+	// The ranges are the periods that statistics cover: the last hour and the last week. Sender 1's call now
+	// lies in the future, so only sender 2's is counted.
 	for r := range numRanges {
 		if total := fx.total("f", r); total.Calls != 1 || total.ReplicaMs != minuteMs {
 			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)

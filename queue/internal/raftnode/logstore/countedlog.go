@@ -7,13 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// CountedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
+// CountedLog wraps a log store and collects statistics on appends. Stats may be called while Raft's goroutine
+// is appending.
 type CountedLog struct {
 	raft.LogStore
 	// FsyncsPerAppend is the number of fsyncs that LogStore makes for one append. Stats derives the total
 	// from it.
 	FsyncsPerAppend uint64
-	// BeforeAppend, if not nil, is called with the index of the last entry before entries are written.
+	// BeforeAppend, if not nil, is called before each append. lastIndex is the index of the last of the
+	// entries about to be written.
 	BeforeAppend func(lastIndex uint64)
 
 	appends, entries, bytes, appendNanoseconds atomic.Uint64

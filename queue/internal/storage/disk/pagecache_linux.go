@@ -12,14 +12,17 @@ import (
 // byteRange is a part of a file.
 type byteRange struct{ offset, length int64 }
 
-// dropPageCache evicts a file from the page cache, so that the next read comes from the disk.
+// dropPageCache evicts a file from the page cache, so that the next read comes from the disk. Blocks that are
+// then unreadable because they never reached the disk are replaced with zeros.
 func dropPageCache(root *os.Root, path string) error {
 	f, err := root.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	_ = f.Sync() // only clean pages can be evicted; data that fails to sync was never acknowledged
+	// Sync first, because only clean pages can be evicted. A failure is ignored: writes are acknowledged to
+	// clients only after a successful sync, so no acknowledged data is lost.
+	_ = f.Sync()
 	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 		return err
 	}
@@ -33,10 +36,11 @@ func dropPageCache(root *os.Root, path string) error {
 	return nil
 }
 
-// findUnreadableUnallocatedRanges returns the blocks of an evicted file whose first write failed. Some
-// kernels leave such a block marked for delayed allocation in ext4, and fail every read of it with EIO until
-// the next mount. Nothing was ever stored for it. An unreadable block that is allocated on disk is not
-// included, and remains an error for its reader.
+// findUnreadableUnallocatedRanges returns the blocks of f that never reached the disk because the first
+// attempt to write them failed. f must have been evicted from the page cache. On ext4, some kernels leave
+// such a block marked for delayed allocation, and fail every read of it with EIO until the next mount. An
+// unreadable block that is allocated on disk may have held data, so it is not included and reading it still
+// fails.
 func findUnreadableUnallocatedRanges(f *os.File) ([]byteRange, error) {
 	delayedRanges, err := findDelayedAllocations(f)
 	if err != nil {

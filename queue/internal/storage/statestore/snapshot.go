@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// An encoded snapshot consists of the magic with the version, the purpose, the applied index and the file's
-// length (8 bytes each), then the state file, then a CRC-32C of everything before it (4 bytes). Integers are
-// big-endian.
+// An encoded snapshot has a header, then the state file, then a CRC-32C of everything before it (4 bytes).
+// The header has four fields of 8 bytes: the magic, whose last byte is the format version; the Purpose; the
+// applied log index; and the state file's length. Integers are big-endian.
 const (
 	snapshotMagic      = "SLIMQ\x00\x00\x04"
 	snapshotHeaderSize = 32
@@ -27,15 +27,17 @@ var olderSnapshotMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
 // ErrInvalidSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
 var ErrInvalidSnapshot = errors.New("snapshot cannot be used")
 
-// Purpose says what a snapshot is for, which determines its index after it is installed.
+// Purpose says what a snapshot is for. It determines which log index the state counts as applied once the
+// snapshot is installed.
 type Purpose uint64
 
 // Values of Purpose.
 const (
-	// ForFollower is for another node with the same log. The installed state gets the higher of the snapshot's
-	// index and the index passed to Finish.
+	// ForFollower is for another node of the same Raft cluster. The installed state gets the higher of the
+	// snapshot's index and the index passed to Finish.
 	ForFollower Purpose = 1 + iota
-	// ForBackup is for a node with any log. The installed state gets the index passed to Finish.
+	// ForBackup may be restored into another cluster, in whose log the snapshot's index means nothing. The
+	// installed state gets the index passed to Finish.
 	ForBackup
 )
 
@@ -47,16 +49,16 @@ type Snapshot struct {
 	purpose Purpose
 }
 
-// Snapshot returns a snapshot of everything committed so far. It flushes the in-memory write buffers
-// (layers), and copies into the file all payloads that it only references in the Raft log. The file itself is
-// not read until WriteTo.
+// Snapshot returns a snapshot of everything committed so far. It first completes the state file: it flushes
+// the in-memory write buffers (layers), and copies in the payloads for which the file holds only a reference
+// into the Raft log. The file's contents are not streamed until WriteTo.
 func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
 	s.addPendingSnapshots(1)
 	defer s.addPendingSnapshots(-1)
 	if err := s.Flush(s.AppliedIndex()); err != nil { // also waits for layers already being written
 		return nil, fmt.Errorf("flushing for a snapshot: %w", err)
 	}
-	// maxLogIndex is above every index, so no reference remains.
+	// Copy the payloads of all log entries: maxLogIndex is above every index.
 	if err := s.copyAllFromLog(maxLogIndex); err != nil {
 		return nil, fmt.Errorf("completing the file for a snapshot: %w", err)
 	}
@@ -295,7 +297,7 @@ func (s *Store) replaceFile() (appliedIndex uint64, err error) {
 		return 0, err
 	}
 	s.db = db
-	// The references are those from the file to payloads that are stored only in the Raft log.
+	// Recount the new file's references to payloads that are stored only in the Raft log.
 	return appliedIndex, s.countAndCheckReferences()
 }
 

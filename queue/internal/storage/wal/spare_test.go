@@ -80,11 +80,15 @@ func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 		"short", "goes on")
 }
 
-// Power fails after a spare file has been renamed, but before any record is written to it.
+// Power fails after a spare file has been renamed to serve as a new segment, but before any record is written
+// to it.
 func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 	t.Parallel()
 	largeRecord := string(bytes.Repeat([]byte("x"), smallSegmentSize/2))
-	for _, savedNewestIndex := range []uint64{3, 4} { // before and after the new segment is recorded
+	// The log saves the first index of its newest segment outside the segment files, in newestStore. The new
+	// segment starts at 4, so 3 means that power failed before that was saved, and 4 that it failed
+	// afterwards.
+	for _, savedNewestIndex := range []uint64{3, 4} {
 		log := newTestLog(t)
 		log.append(1, largeRecord)
 		log.append(2, largeRecord)
@@ -99,7 +103,6 @@ func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 			t.Fatalf("%v, of a used file: %t", err, s.reused)
 		}
 		_ = s.file.Close()
-		// newestStore remembers, outside the segment files, the first index of the newest segment.
 		log.newestStore.first = savedNewestIndex
 		log.reopen()
 		log.expectRecords(3, largeRecord)

@@ -22,7 +22,8 @@ func (l *Log) TruncateFront(last uint64) error {
 	for obsoleteCount < len(l.segments) && l.segments[obsoleteCount].lastIndex() <= last {
 		obsoleteCount++
 	}
-	// Record which segment will be the newest. Open uses this to detect a lost file.
+	// Before deleting files, save which segment will be the newest. Open fails if the saved segment is
+	// missing, which is how it detects a lost file.
 	if err := l.saveNewestSegment(l.segments[obsoleteCount:]); err != nil {
 		return l.failUnlessFull(err)
 	}
@@ -45,6 +46,8 @@ func (l *Log) TruncateBack(first uint64) error {
 		return fmt.Errorf("truncating the log: %w", l.writeErr)
 	}
 	keptCount := len(l.segments)
+	// Drop the segments that start at or after first. If no record is to remain (first <= l.firstIndex), drop
+	// them all, even one that starts earlier with records that TruncateFront has removed.
 	for keptCount > 0 && (l.segments[keptCount-1].firstIndex >= first || first <= l.firstIndex) {
 		keptCount--
 	}
@@ -74,8 +77,8 @@ func (l *Log) TruncateBack(first uint64) error {
 	return nil
 }
 
-// failUnlessFull returns err and marks the log as failed, unless the disk is merely full and the caller can
-// retry.
+// failUnlessFull marks the log as failed, unless err only means that the disk is full, in which case the
+// caller can retry. It returns an error in either case.
 func (l *Log) failUnlessFull(err error) error {
 	if disk.IsFull(err) {
 		return err
