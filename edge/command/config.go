@@ -24,7 +24,7 @@ type config struct {
 	Sync     app.Sync
 	Async    app.Async
 	Data     app.Data
-	Workers  app.Workers
+	Workers  app.WorkerSettings
 	Drain    app.Drain
 }
 

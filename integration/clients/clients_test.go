@@ -22,7 +22,8 @@ import (
 const maxBodyBytes = 30 << 20
 
 // functionAnnotations maps the name of each deployed function to its annotations, without the "SlimFaas/"
-// prefix.
+// prefix. The function "based" is an application with a base path: it receives paths that still start with
+// /function/based.
 var functionAnnotations = map[string]map[string]string{
 	"app":      {"Host": "app.example.com", "SubscribeEvents": "Public:odd"},
 	"preserve": {"PreserveHost": "true"},
@@ -119,10 +120,10 @@ func TestClients(t *testing.T) {
 // with a base path gets the same prefix as for sync calls, and a webhook keeps its original path.
 func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 	for _, tc := range []struct {
-		host, path string
-		status     int
-		function   string
-		wantLine   string
+		host, path            string
+		status                int
+		function              string
+		wantLoggedRequestLine string
 	}{
 		{"", "/async-function/app/later?x", 202, "app", "> POST /later?x"},
 		{"", "/async-function/based/later?x", 202, "based", "> POST /function/based/later?x"},
@@ -145,12 +146,12 @@ func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 			continue
 		}
 		if err := cluster.Poll(t.Context(), 20*time.Second, func() error {
-			if !fx.apps[tc.function].hasReceived(tc.wantLine, "> body of 5, <nil>") {
+			if !fx.apps[tc.function].hasReceived(tc.wantLoggedRequestLine, "> body of 5, <nil>") {
 				return errors.New("request not received")
 			}
 			return nil
 		}); err != nil {
-			t.Errorf("%s%s as %s: %v", tc.host, tc.path, tc.wantLine, err)
+			t.Errorf("%s%s as %s: %v", tc.host, tc.path, tc.wantLoggedRequestLine, err)
 		}
 	}
 }

@@ -28,8 +28,8 @@ type Config struct {
 	// Configuration is the JSON value of the registration's "configuration" field. If empty, the field is
 	// omitted.
 	Configuration string
-	// MaxMessage is the size limit for received messages, in bytes. 0 means 1 MiB, as in older Python
-	// clients.
+	// MaxMessage is the size limit for received messages, in bytes. Any value below 1 MiB, including 0, means
+	// 1 MiB, the limit of older Python clients.
 	MaxMessage int64
 	// Pause is the delay before reconnecting; real clients wait 5 s. There is no delay after the WebSocket
 	// close codes 1000 (normal closure) and 1001 (going away).
@@ -61,7 +61,7 @@ type History struct {
 	URL        string          // URL of the last registration
 	Refusal    string          // error of a rejected registration, which stops the worker
 	Closes     []int           // close code of each finished connection; 1006 means no close frame
-	Gaps       []time.Duration // reconnect times after the edge closed with 1001 (going away)
+	Gaps       []time.Duration // time from each close with 1001 (going away) to the next registration
 	Pongs      int             // number of JSON pong messages received
 	Faults     []string        // protocol violations by the edge that would break a real client
 }
@@ -69,8 +69,8 @@ type History struct {
 // Worker is a running worker. It reconnects until its registration is rejected or it is stopped.
 type Worker struct {
 	Config
-	// While Blocked is locked, the worker stops reading. This simulates a handler that blocks its whole
-	// process.
+	// Blocked is a mutex that a test holds to make the worker stop reading messages and answering WebSocket
+	// pings. This simulates a handler that blocks its whole process.
 	Blocked sync.Mutex
 
 	conn   atomic.Pointer[wsConn]
@@ -236,6 +236,8 @@ func (w *Worker) registerAndServe(conn *wsConn, url string) error {
 	exchanges, isRegistered := map[string]*Exchange{}, false
 	defer func() {
 		for _, exchange := range exchanges {
+			// A nil chunk ends the request body, so the handler reads io.EOF although the connection was
+			// lost.
 			exchange.appendBody(nil)
 		}
 	}()
@@ -262,7 +264,7 @@ func (w *Worker) registerAndServe(conn *wsConn, url string) error {
 			isRegistered = true
 			w.recordRegistration(url, msg.Payload.ConnectionID)
 		case messageType == websocket.BinaryMessage:
-			w.handleFrame(message, exchanges)
+			w.handleSyncCallMessage(message, exchanges)
 		default:
 			w.handleEnvelope(conn, &msg)
 		}

@@ -42,7 +42,9 @@ func Frame(frameType byte, callID string, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...)
 }
 
-func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
+// handleSyncCallMessage handles a binary message from the edge, which carries one part of a sync call in the
+// format of Frame. exchanges holds the calls in progress, by id.
+func (w *Worker) handleSyncCallMessage(message []byte, exchanges map[string]*Exchange) {
 	if len(message) < 42 || int(binary.BigEndian.Uint32(message[38:])) != len(message)-42 ||
 		(message[0] == 0x12) != (message[37] == 1) {
 		w.recordProtocolViolation("invalid frame: %.50q", message)

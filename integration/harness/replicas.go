@@ -23,7 +23,7 @@ type ScalingExplanation struct {
 		Suggested        bool // the count is only reported, not applied
 		// Signals are the load measurements. Unknown says why a signal has no value.
 		Signals []struct{ Formula, Unknown string }
-		// Limits are the rules that changed the count. Words describes a rule for people.
+		// Limits are the rules that changed the count. Words is the rule's human-readable description.
 		Limits  []struct{ Name, Words string }
 		Changes []struct {
 			From, To int

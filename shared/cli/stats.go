@@ -51,11 +51,12 @@ func configureStatsCommand[T any](
 	return c
 }
 
-// diagnoseStatsNotFound returns an error that explains a 404 from a statistics route.
-func (e *Edge) diagnoseStatsNotFound(ctx context.Context, args []string) error {
+// diagnoseStatsNotFound returns an error that explains a 404 from a statistics route. optionalFunctionName is
+// empty, or holds the function that the user asked about.
+func (e *Edge) diagnoseStatsNotFound(ctx context.Context, optionalFunctionName []string) error {
 	switch {
-	case len(args) > 0 && !slices.Contains(e.functionNames(ctx), args[0]):
-		return e.UnknownFunctionError(ctx, args[0])
+	case len(optionalFunctionName) > 0 && !slices.Contains(e.functionNames(ctx), optionalFunctionName[0]):
+		return e.UnknownFunctionError(ctx, optionalFunctionName[0])
 	case isNotFound(e.DoJSON(ctx, http.MethodGet, "/cluster", nil, nil)):
 		return e.operatorOnlyError()
 	}
@@ -139,10 +140,11 @@ func printSavings(out io.Writer, s stats.Savings) error {
 	return nil
 }
 
-// savingRows returns the table rows for the savings, largest first.
-func savingRows(title string, savings []stats.Saving) [][]string {
+// savingRows returns a header row and one row per saving. It sorts savings in place, by freed memory in
+// descending order.
+func savingRows(nameColumnHeading string, savings []stats.Saving) [][]string {
 	slices.SortStableFunc(savings, func(a, b stats.Saving) int { return cmp.Compare(b.Memory, a.Memory) })
-	rows := [][]string{{title, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
+	rows := [][]string{{nameColumnHeading, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
 	for _, saving := range savings {
 		row := []string{
 			saving.Name, stats.FormatPercent(saving.Asleep),

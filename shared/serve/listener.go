@@ -44,9 +44,10 @@ func (l *drainingListener) Accept() (net.Conn, error) {
 	return &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &l.lingerer}, nil
 }
 
-// acceptWithFreeDescriptor accepts a connection. While the process is out of file descriptors, it closes idle
-// connections, and lets requests in progress have the freed descriptors first.
-func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
+// acceptWithRetry accepts a connection. While the process is out of file descriptors, it closes idle
+// connections, sleeps until no request in progress is waiting for a descriptor, and tries again. Once the
+// listener is draining, it returns the error instead.
+func (l *drainingListener) acceptWithRetry() (*net.TCPConn, error) {
 	for {
 		c, err := l.AcceptTCP()
 		if !isOutOfDescriptors(err) || l.draining.Load() {
@@ -63,7 +64,7 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 // acceptOrDrain accepts a connection. After startDrain, it returns only connections from the backlog; once
 // that is empty or drainDeadline has passed, it closes the listener and returns errListenerClosed.
 func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
-	c, err := l.acceptWithFreeDescriptor()
+	c, err := l.acceptWithRetry()
 	if err == nil || !l.draining.Load() {
 		return c, err
 	}

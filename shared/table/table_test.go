@@ -73,7 +73,9 @@ func TestTheHigherVersionWins(t *testing.T) {
 	}
 }
 
-func TestHashMatchesWireDefinition(t *testing.T) {
+// The protocol fixes the digest's hash (see wire.TableDigest): it is the sum of each record's FNV-1a hash
+// over its name, a zero byte, and its epoch and sequence number as 8 big-endian bytes each.
+func TestDigestHashIsSumOfRecordFNVHashes(t *testing.T) {
 	t.Parallel()
 	table := New()
 	table.Apply(newRecord("a", 1, 2))
@@ -235,8 +237,8 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 	}
 }
 
-// Whichever records are lost, duplicated or reordered, a pull makes both the tables and their digests
-// (checksums) equal.
+// Whichever records are lost, duplicated or reordered, passing the source's Pages to the receiver's
+// ReplaceAll makes both the tables and their digests (checksums) equal.
 func TestTablesConverge(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {

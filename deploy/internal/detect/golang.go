@@ -10,9 +10,13 @@ import (
 	"strings"
 )
 
-// detectGo returns the command that runs the main package in the project's root, or else one below cmd. It
-// returns nil and no error if there is none. `go run` caches the executable, so restarting an application
-// that was scaled to zero does not compile it again.
+// detectGo returns the command that runs the main package in the project's root. Failing that, it runs the
+// only main package in cmd/*, or among several the one named server, web, api or like the project's
+// directory. Several without such a name are an error. It returns nil and no error if there is no main
+// package.
+//
+// `go run` caches the executable, so restarting an application that was scaled to zero does not compile it
+// again.
 func detectGo(pr project) (*startCommand, error) {
 	if files := pr.mainPackageFiles("."); len(files) > 0 {
 		if pr.inGoModule() {

@@ -22,7 +22,7 @@ const (
 
 // writerEvidence is what the operating system reveals about the writer of a file.
 type writerEvidence struct {
-	hasEvidence        bool // false if the system provides no evidence
+	canDetectWrites    bool // if false, a false appWroteJustBefore means unknown
 	openForWriting     bool // a process of the application has the file open for writing
 	appWroteJustBefore bool // the application wrote something just before the change
 }
@@ -34,9 +34,10 @@ type writerEvidence struct {
 type classifier struct {
 	dir     string
 	monitor writeMonitor
-	// consecutiveRestarts has an entry for each file that triggered the last restart. It counts how many
-	// restarts in a row were followed by another change of that file.
-	consecutiveRestarts map[string]int
+	// retriggerCounts has an entry for each file that triggered the last restart. It counts how many times in
+	// a row the file has triggered another restart within restartWindow of the previous one, so it is 0 after
+	// the first restart.
+	retriggerCounts     map[string]int
 	lastRestartAt       time.Time              // when a change last triggered a restart
 	writtenAtEveryStart map[string]bool        // files that change at every start
 	writtenByApp        map[string]bool        // files whose last change came from the application
@@ -58,17 +59,18 @@ func (c *classifier) recordRestartTrigger(names []string, now time.Time) {
 	restartCounts := make(map[string]int, len(names))
 	for _, name := range names {
 		restartCounts[name] = 0
-		if restartCount, triggeredLastRestart := c.consecutiveRestarts[name]; triggeredLastRestart &&
+		if restartCount, triggeredLastRestart := c.retriggerCounts[name]; triggeredLastRestart &&
 			now.Sub(c.lastRestartAt) < restartWindow {
 			restartCounts[name] = restartCount + 1
 		}
 	}
-	c.consecutiveRestarts, c.lastRestartAt = restartCounts, now
+	c.retriggerCounts, c.lastRestartAt = restartCounts, now
 }
 
-// rememberFingerprint records a checksum of the end of a recently modified file that is not source code, so
-// that isAppWrite can recognize a later append. Appends need this because the kernel counts a write only when
-// it dirties a clean page (see ioCounters), and a recently written page may still be dirty.
+// rememberFingerprint records a checksum of the end of a recently modified file that is not source code. The
+// kernel counts a write only when it dirties a clean page (see ioCounters), so an append to a page that is
+// still dirty goes uncounted. The checksum lets classifyAndRecordChange recognize an append, and tell the
+// monitor not to rule out the application just because that count is unchanged.
 func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay ||
 		sourceFilePattern.MatchString(info.Name()) {
@@ -80,13 +82,14 @@ func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 	c.fingerprints[name] = takeFingerprint(filepath.Join(c.dir, name), info.Size())
 }
 
-// isAppWrite reports whether the application made the change that was just seen in a file.
-func (c *classifier) isAppWrite(name string, now time.Time) bool {
+// classifyAndRecordChange reports whether the application made the change that was just seen in a file. It
+// also records what it learns about the file, which affects later results, so call it once per change.
+func (c *classifier) classifyAndRecordChange(name string, now time.Time) bool {
 	// Logs, databases and compiler output are always attributed to the application.
 	if generatedFilePattern.MatchString(name) {
 		return true
 	}
-	if c.consecutiveRestarts[name] >= startupWriteThreshold && now.Sub(c.lastRestartAt) < restartWindow &&
+	if c.retriggerCounts[name] >= startupWriteThreshold && now.Sub(c.lastRestartAt) < restartWindow &&
 		len(c.writtenAtEveryStart) < maxPendingChanges {
 		c.writtenAtEveryStart[name] = true
 	}
@@ -122,7 +125,7 @@ func evidencePointsToApp(name string, e writerEvidence, writtenAtEveryStart bool
 		// A recent write by the application is not enough evidence for a source file: the user may have saved
 		// it while the application was writing another file.
 		return e.appWroteJustBefore && writtenAtEveryStart
-	case e.hasEvidence:
+	case e.canDetectWrites:
 		return e.appWroteJustBefore
 	}
 	return writtenAtEveryStart

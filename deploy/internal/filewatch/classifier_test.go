@@ -16,15 +16,15 @@ func TestEvidencePointsToApp(t *testing.T) {
 		evidence            writerEvidence
 		wantByApp           bool
 	}{
-		{"app.py", false, writerEvidence{hasEvidence: true}, false},
+		{"app.py", false, writerEvidence{canDetectWrites: true}, false},
 		// the user saves it during a request
-		{"app.py", false, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, false},
-		{"app.py", true, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, true},
-		{"app.py", true, writerEvidence{hasEvidence: true}, false}, // written at start, but this time by the user
+		{"app.py", false, writerEvidence{canDetectWrites: true, appWroteJustBefore: true}, false},
+		{"app.py", true, writerEvidence{canDetectWrites: true, appWroteJustBefore: true}, true},
+		{"app.py", true, writerEvidence{canDetectWrites: true}, false}, // written at start, but this time by the user
 		{"app.py", true, writerEvidence{}, false},
-		{"page.html", false, writerEvidence{hasEvidence: true, openForWriting: true}, true},
-		{"data.json", false, writerEvidence{hasEvidence: true, appWroteJustBefore: true}, true},
-		{"data.json", false, writerEvidence{hasEvidence: true}, false},
+		{"page.html", false, writerEvidence{canDetectWrites: true, openForWriting: true}, true},
+		{"data.json", false, writerEvidence{canDetectWrites: true, appWroteJustBefore: true}, true},
+		{"data.json", false, writerEvidence{canDetectWrites: true}, false},
 		{"data.json", false, writerEvidence{}, false},
 		{"data.json", true, writerEvidence{}, true},
 	} {
@@ -44,18 +44,18 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 	// startupWriteThreshold such restarts in a row.
 	for range startupWriteThreshold {
 		now = now.Add(time.Second)
-		classifier.isAppWrite("data.json", now)
+		classifier.classifyAndRecordChange("data.json", now)
 		if classifier.writtenAtEveryStart["data.json"] {
 			t.Fatal("learned too soon")
 		}
 		classifier.recordRestartTrigger([]string{"another.json", "data.json"}, now)
 	}
 	// A change later than restartWindow after a restart is not attributed to that restart.
-	classifier.isAppWrite("data.json", now.Add(2*restartWindow))
+	classifier.classifyAndRecordChange("data.json", now.Add(2*restartWindow))
 	if classifier.writtenAtEveryStart["data.json"] {
 		t.Error("an occasional save by the user was attributed to the application")
 	}
-	classifier.isAppWrite("data.json", now.Add(time.Second))
+	classifier.classifyAndRecordChange("data.json", now.Add(time.Second))
 	if !classifier.writtenAtEveryStart["data.json"] {
 		t.Error("not learned")
 	}
@@ -63,7 +63,7 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 	for name, byApp := range map[string]bool{
 		"app.log": true, "logs/app.log.1": true, "db.sqlite3-journal": true, "x.pyc": true, "catalog.json": false,
 	} {
-		if classifier.isAppWrite(name, now) != byApp {
+		if classifier.classifyAndRecordChange(name, now) != byApp {
 			t.Errorf("isAppWrite(%s): want %t", name, byApp)
 		}
 	}

@@ -160,28 +160,29 @@ func fileSizes(paths []string) map[string]int64 {
 }
 
 // evidenceFor returns the evidence about the writer of a file that has just changed. In the result,
-// hasEvidence only means that this platform can check, so it is always true here. appWroteJustBefore means
-// that the application may be the writer, and is also set where that cannot be ruled out.
+// canDetectWrites is always true on this platform. appWroteJustBefore means that the application may be the
+// writer, and is also set where that cannot be ruled out.
 //
 // Normally the application is suspected only if its bytesDirtied counter grew. pagesMayAlreadyBeDirty waives
 // that requirement, because a write to pages that are already dirty is not counted.
 func (w *writeMonitor) evidenceFor(path string, now time.Time, pagesMayAlreadyBeDirty bool) writerEvidence {
 	w.refreshProcesses(now, maxProcessListAgeOnChange)
 	if w.openFiles[path] {
-		return writerEvidence{hasEvidence: true, openForWriting: true}
+		return writerEvidence{canDetectWrites: true, openForWriting: true}
 	}
 	var stat syscall.Stat_t
 	if syscall.Lstat(path, &stat) != nil {
 		// The file was deleted. The counters cannot show by whom, so attribute it to the application if that
 		// has just written anything.
 		return writerEvidence{
-			hasEvidence: true, appWroteJustBefore: activityBetween(w.sampleBefore(now), w.takeSample(), path).mayHaveWritten(),
+			canDetectWrites:    true,
+			appWroteJustBefore: activityBetween(w.sampleBefore(now), w.takeSample(), path).mayHaveWritten(),
 		}
 	}
 	if stat.Size == 0 && len(w.pids) > 0 {
 		// An empty file may just have been truncated by an open call that /proc does not show yet, so assume
 		// that the application did it. If the user did, the write that follows causes another event.
-		return writerEvidence{hasEvidence: true, appWroteJustBefore: true}
+		return writerEvidence{canDetectWrites: true, appWroteJustBefore: true}
 	}
 	changedAt := time.Unix(stat.Ctim.Unix())
 	if modifiedAt := time.Unix(stat.Mtim.Unix()); modifiedAt.Before(changedAt) && changedAt.Sub(modifiedAt) < time.Second {
@@ -191,7 +192,7 @@ func (w *writeMonitor) evidenceFor(path string, now time.Time, pagesMayAlreadyBe
 	a := activityBetween(before, w.takeSampleAfterOutputFlush(before, path), path)
 	mustDirtyPages := w.fsCountsDirtyPages && !pagesMayAlreadyBeDirty
 	return writerEvidence{
-		hasEvidence:        true,
+		canDetectWrites:    true,
 		appWroteJustBefore: a.processExited || a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages),
 	}
 }

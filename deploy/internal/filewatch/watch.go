@@ -193,7 +193,7 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 
 // handleFileChange records the change of a file, unless the application made it. name is relative to w.dir.
 func (w *watcher) handleFileChange(name string, created bool) {
-	if w.classifier.isAppWrite(name, time.Now()) {
+	if w.classifier.classifyAndRecordChange(name, time.Now()) {
 		// An earlier write to this file may have been taken for a user edit, before the writing process was
 		// known.
 		delete(w.pendingChanges, name)

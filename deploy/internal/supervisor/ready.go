@@ -73,7 +73,7 @@ func (s *stack) awaitReady(ctx context.Context) {
 func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
 	var waitingFor []string
 	isReady := func(name string) bool {
-		return getOK(ctx, client, "http://"+s.plan.address(name, "admin")+"/ready", nil)
+		return getSucceeds(ctx, client, "http://"+s.plan.address(name, "admin")+"/ready", nil)
 	}
 	for i := range s.plan.cluster.Nodes {
 		if !isReady(queueName(i)) {
@@ -105,7 +105,7 @@ func (s *stack) functionsUnknownToEdges(
 		var listed []struct {
 			Name string `json:"Name"`
 		}
-		getOK(ctx, client, "http://"+s.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
+		getSucceeds(ctx, client, "http://"+s.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
 		for _, f := range listed {
 			edgeCountByFunction[f.Name]++
 		}
@@ -119,9 +119,9 @@ func (s *stack) functionsUnknownToEdges(
 	return missing
 }
 
-// getOK reports whether a GET request succeeds with status 200. If result is not nil, it decodes the JSON
+// getSucceeds reports whether a GET request succeeds with status 200. If result is not nil, it decodes the JSON
 // body into result.
-func getOK(ctx context.Context, client *http.Client, url string, result any) bool {
+func getSucceeds(ctx context.Context, client *http.Client, url string, result any) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false

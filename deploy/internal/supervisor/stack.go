@@ -294,7 +294,7 @@ func newStack(
 		Namespace: m.Name, ProcessManager: processManager, Ports: st.portAllocator, Environ: o.Environ, URL: st.url,
 		NoRestart:   o.NoRestart,
 		ForceStopCh: o.ForceStopCh, Log: o.Log,
-		StartupHistory: replicas.LoadStartupHistory(state.path(startupHistoryFile), o.Log), IsPaused: state.isPaused,
+		DiscoveryCache: replicas.LoadDiscoveryCache(state.path(discoveryCacheFile), o.Log), IsPaused: state.isPaused,
 	}, functions)
 	st.jobRunner = jobs.New(jobs.Options{
 		Namespace: m.Name, ProcessManager: processManager, ResultsDir: state.path("runs"), Environ: o.Environ, URL: st.url,

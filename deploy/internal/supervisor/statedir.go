@@ -18,9 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// startupHistoryFile stores the port and health check detected for each function (replicas.StartupHistory).
+// discoveryCacheFile stores the port and health check detected for each function (replicas.DiscoveryCache).
 // The file keeps its name from earlier releases.
-const startupHistoryFile = "habits.json"
+const discoveryCacheFile = "habits.json"
 
 // stateDir is a state directory that this process has locked. It holds the data, logs and secrets of one
 // stack: a supervisor and the SlimFaas processes that it runs.
@@ -100,7 +100,7 @@ func (s stateDir) createDirs(queueNodeCount int) error {
 }
 
 // deleteData removes the queue's data, the results of job runs and the list of paused functions. If
-// deleteEverything is set, it also removes logs, port assignments, the startup history and secrets.
+// deleteEverything is set, it also removes logs, port assignments, the discovery cache and secrets.
 func (s stateDir) deleteData(deleteEverything bool) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*"))
 	if err != nil {
@@ -108,7 +108,7 @@ func (s stateDir) deleteData(deleteEverything bool) error {
 	}
 	names = append(names, s.path("runs"), s.path(holds.PausedFile))
 	if deleteEverything {
-		names = append(names, s.path("logs"), s.path("ports.json"), s.path(startupHistoryFile), s.path("prometheus.json"),
+		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryCacheFile), s.path("prometheus.json"),
 			s.path("secrets"))
 	}
 	for _, name := range names {

@@ -61,7 +61,7 @@ type Options struct {
 	Sync        Sync
 	Async       Async
 	Data        Data
-	Workers     Workers
+	Workers     WorkerSettings
 	Drain       Drain
 	AccessRules access.Rules // classifies callers as external, internal or operator
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// Workers holds the settings for workers, which are processes that connect to an edge by WebSocket to receive
+// WorkerSettings holds the settings for workers, which are processes that connect to an edge by WebSocket to receive
 // a function's calls. The settings control who may connect, and how other edges reach the workers of this
 // edge.
-type Workers struct {
+type WorkerSettings struct {
 	AllowedNames     []string `env:"WORKERS" doc:"Names that workers with a key may register, comma list of holder=name: partner=billing,partner=reports-*."`
 	AllowAnyone      bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let everybody register any free name, and get its calls and public events."`
 	OnPublicListener bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Answer /ws on the public listener, too."`
@@ -32,7 +32,7 @@ type Workers struct {
 }
 
 // Validate implements settings.Validator.
-func (w *Workers) Validate() error {
+func (w *WorkerSettings) Validate() error {
 	errs := []error{requirePositive(map[string]int64{"MAX_WORKERS": int64(w.MaxWorkers)})}
 	if _, err := worker.ParseNameAllowlist(w.AllowedNames); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_WORKERS: %w", err))

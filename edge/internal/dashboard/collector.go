@@ -244,7 +244,7 @@ func predictSleepTime(f *replica.Function, lastActiveAt, now time.Time) time.Tim
 // deliveries, which are attempts of async calls and events.
 func (c *Collector) localLoad(f *replica.Function, now time.Time) (total loadTotal) {
 	counts := f.Load().Counts()
-	total.inFlight, total.pendingRequests = counts.InFlight+counts.Deliveries, counts.Pending
+	total.inFlight, total.pendingRequests = counts.SyncCalls+counts.Deliveries, counts.Pending
 	total.recentCalls, total.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
 	if history := c.callCounts[f.Name()]; history != nil {
 		total.callsPerSecond, total.errorsPerSecond = history.ratesPerSecond()

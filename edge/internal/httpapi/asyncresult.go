@@ -26,7 +26,7 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 	defer cancel()
 	response, err := routes.GetCall(ctx, &wire.GetCallRequest{Id: id[:]})
 	if err != nil {
-		routes.writeReadError(w, r, id, err)
+		routes.writeReadErrorOrAbort(w, r, id, err)
 		return
 	}
 	if response.GetCall() == nil {
@@ -60,8 +60,9 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 	}
 }
 
-// writeReadError responds with 503 after reading a call from the queue has failed.
-func (a AsyncRoutes) writeReadError(w http.ResponseWriter, r *http.Request, id callid.ID, err error) {
+// writeReadErrorOrAbort responds with 503 after reading a call from the queue has failed. If the caller has
+// gone, it writes nothing and panics with http.ErrAbortHandler.
+func (a AsyncRoutes) writeReadErrorOrAbort(w http.ResponseWriter, r *http.Request, id callid.ID, err error) {
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the caller has gone
 	}
@@ -80,7 +81,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 	defer cancel()
 	response, err := routes.GetResult(ctx, &wire.GetResultRequest{Id: id[:]})
 	if err != nil {
-		routes.writeReadError(w, r, id, err)
+		routes.writeReadErrorOrAbort(w, r, id, err)
 		return
 	}
 	call := response.GetCall()

@@ -191,7 +191,8 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 	}
 }
 
-func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
+// The OwnHosts annotation lists additional host names of the edge under which a function may be reached.
+func TestOwnHostsAnnotationAppliesToItsFunctionOnly(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	check := func(h http.Handler, allowed bool, lines ...string) {
@@ -223,7 +224,7 @@ func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 	}
 }
 
-func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
+func TestHostAndCORSAnnotationsCoverOnlyTheirFunctionsAsyncCalls(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
@@ -251,7 +252,9 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 	}
 }
 
-func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
+// Whether a foreign Host or Origin is allowed depends on annotations, which may change. AdmitCachedCall must
+// therefore refuse to repeat such an admission for the next request on the connection.
+func TestAdmissionWithForeignHostOrOriginIsNotCached(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost)

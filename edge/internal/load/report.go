@@ -183,7 +183,7 @@ func (r *Reporter) reportAll() {
 func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
 	lastActivityAt = f.lastActivityAt.Load()
 	report = &wire.FunctionLoad{Function: f.name, Draining: r.DrainingReplicas(f.name), Refusing: r.refusingReplicas(f)}
-	report.InFlight, report.Streams = clampCount(f.inFlight.Load()), clampCount(f.streams.Load())
+	report.InFlight, report.Streams = clampCount(f.syncCalls.Load()), clampCount(f.streams.Load())
 	// On the wire, requests that are waiting for a replica are called "parked".
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
 	// Calls and Work hold the number and total duration of sync calls and of deliveries, respectively.

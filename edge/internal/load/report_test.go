@@ -100,7 +100,7 @@ func TestReports(t *testing.T) {
 				got[0].Functions[0].AgeMs > 20 {
 				t.Fatalf("after the last end: %v", got)
 			}
-			if fx.tracker.OpenCalls() != 0 || r.OpenCalls() != 0 {
+			if fx.tracker.ActiveCount() != 0 || r.OpenCalls() != 0 {
 				t.Error("something is left open")
 			}
 		})
@@ -191,7 +191,7 @@ func TestReports(t *testing.T) {
 			f := fx.tracker.Function("fib")
 			endPending := f.BeginPending()
 			// Parked is the number of pending requests.
-			if got := fx.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Parked != 1 || fx.tracker.OpenCalls() != 1 {
+			if got := fx.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Parked != 1 || fx.tracker.ActiveCount() != 1 {
 				t.Fatalf("pending request not reported: %v", got)
 			}
 			endPending()

@@ -69,12 +69,12 @@ func (t *Tracker) Remove(name string) {
 	delete(t.functions, name)
 }
 
-// OpenCalls returns the number of calls, deliveries and pending requests over all functions. A draining edge waits
-// for it to reach zero.
-func (t *Tracker) OpenCalls() int64 {
+// ActiveCount returns the number of sync calls, deliveries and pending requests over all functions. Unlike
+// Replica.OpenCalls, it leaves out NonWaking calls and idle streams.
+func (t *Tracker) ActiveCount() int64 {
 	var n int64
 	for _, f := range t.allFunctions() {
-		n += f.inFlight.Load() + f.deliveries.Load() + f.pending.Load()
+		n += f.syncCalls.Load() + f.deliveries.Load() + f.pending.Load()
 	}
 	return n
 }
@@ -117,18 +117,18 @@ type Function struct {
 	name    string
 	tracker *Tracker
 
-	// activeCount is inFlight + pending + deliveries. The function is reported at once when it reaches or
+	// activeCount is syncCalls + pending + deliveries. The function is reported at once when it reaches or
 	// leaves 0.
-	activeCount       atomic.Int64
-	inFlight          atomic.Int64 // open sync calls, including streams
-	streams           atomic.Int64 // sync calls whose response has begun but not ended
-	pending           atomic.Int64 // requests waiting for a replica
-	deliveries        atomic.Int64 // open async attempts and event calls
-	lastActivityAt    atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
-	pendingProgressAt atomic.Int64 // nowNanos when a pending request last stopped waiting, or the first began to
-	syncBusyTime      busyTime
-	deliveryBusyTime  busyTime
-	isMarkedChanged   atomic.Bool // listed in Tracker.changedFunctions
+	activeCount      atomic.Int64
+	syncCalls        atomic.Int64 // open sync calls and streams, except NonWaking calls and idle streams
+	streams          atomic.Int64 // sync calls whose response has begun but not ended
+	pending          atomic.Int64 // requests waiting for a replica
+	deliveries       atomic.Int64 // open async attempts and event calls
+	lastActivityAt   atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
+	stalledSince     atomic.Int64 // nowNanos when pending last decreased or rose from 0
+	syncBusyTime     busyTime
+	deliveryBusyTime busyTime
+	isMarkedChanged  atomic.Bool // listed in Tracker.changedFunctions
 }
 
 // BeginCall counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
@@ -146,7 +146,7 @@ func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64)
 		f.deliveryBusyTime.startedCalls.Add(1)
 		f.deliveryBusyTime.beginCall(f.tracker.nowMicros())
 	default:
-		f.inFlight.Add(1)
+		f.syncCalls.Add(1)
 		f.syncBusyTime.startedCalls.Add(1)
 		f.syncBusyTime.beginCall(f.tracker.nowMicros())
 	}
@@ -157,27 +157,28 @@ func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64)
 // BeginPending counts a request that waits for a replica. Call the returned function once when the wait ends.
 func (f *Function) BeginPending() (end func()) {
 	if f.pending.Load() == 0 { // store the time first, so that readers of the count see it
-		f.pendingProgressAt.Store(f.tracker.nowNanos())
+		f.stalledSince.Store(f.tracker.nowNanos())
 	}
 	f.pending.Add(1)
 	f.incActive()
 	return func() {
-		f.pendingProgressAt.Store(f.tracker.nowNanos())
+		f.stalledSince.Store(f.tracker.nowNanos())
 		f.pending.Add(-1)
 		f.decActive()
 	}
 }
 
-// Counts is a snapshot of a function's open work: sync calls (InFlight), those among them whose response has
+// Counts is a snapshot of a function's open work: sync calls (SyncCalls), those among them whose response has
 // begun (Streams), requests waiting for a replica (Pending), and async attempts and event calls (Deliveries).
+// NonWaking calls and idle streams are not counted.
 type Counts struct {
-	InFlight, Streams, Pending, Deliveries int64
+	SyncCalls, Streams, Pending, Deliveries int64
 }
 
 // Counts returns the current counts.
 func (f *Function) Counts() Counts {
 	return Counts{
-		InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load(),
+		SyncCalls: f.syncCalls.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load(),
 	}
 }
 
@@ -200,13 +201,13 @@ func (f *Function) IdleFor() (idle time.Duration, ok bool) {
 // Pending returns the number of requests waiting for a replica.
 func (f *Function) Pending() int64 { return f.pending.Load() }
 
-// PendingSince returns since when requests have been waiting without any of them making progress, or the zero
+// PendingSince returns since when requests have been waiting without any of them ending its wait, or the zero
 // time if none is waiting.
 func (f *Function) PendingSince() time.Time {
 	if f.pending.Load() == 0 {
 		return time.Time{}
 	}
-	return f.tracker.createdAt.Add(time.Duration(f.pendingProgressAt.Load()))
+	return f.tracker.createdAt.Add(time.Duration(f.stalledSince.Load()))
 }
 
 // RecordActivity records activity without a call, such as an explicit wake.
@@ -274,7 +275,7 @@ func (c *Call) MarkIdle() {
 	}
 	c.kind = NonWaking
 	c.function.streams.Add(-1)
-	c.function.inFlight.Add(-1)
+	c.function.syncCalls.Add(-1)
 	c.function.syncBusyTime.endCall(c.function.tracker.nowMicros())
 	c.function.decActive()
 }
@@ -286,7 +287,7 @@ func (c *Call) MarkActive() {
 	}
 	c.kind = Sync
 	c.function.streams.Add(1)
-	c.function.inFlight.Add(1)
+	c.function.syncCalls.Add(1)
 	c.function.syncBusyTime.beginCall(c.function.tracker.nowMicros())
 	c.function.incActive()
 }
@@ -307,7 +308,7 @@ func (c *Call) End() {
 		f.deliveries.Add(-1)
 		f.deliveryBusyTime.endCall(f.tracker.nowMicros())
 	default:
-		f.inFlight.Add(-1)
+		f.syncCalls.Add(-1)
 		f.syncBusyTime.endCall(f.tracker.nowMicros())
 	}
 	if r.openCalls.Add(-1) == 0 && r.isDraining.Load() {

@@ -10,7 +10,7 @@ func TestNonWakingCallIsNotActivity(t *testing.T) {
 	var r Replica
 	call, openCalls := f.BeginCall(&r, NonWaking)
 	call.MarkStreaming()
-	if openCalls != 1 || r.OpenCalls() != 1 || f.Counts() != (Counts{}) || tracker.OpenCalls() != 0 {
+	if openCalls != 1 || r.OpenCalls() != 1 || f.Counts() != (Counts{}) || tracker.ActiveCount() != 0 {
 		t.Errorf("open %d, %+v", openCalls, f.Counts())
 	}
 	call.End()
@@ -33,13 +33,13 @@ func TestIdleStreamIsNotActivity(t *testing.T) {
 			t.Errorf("%s: %+v, open on the replica %d", stage, got, r.OpenCalls())
 		}
 	}
-	checkCounts("at first", Counts{InFlight: 1, Streams: 1})
+	checkCounts("at first", Counts{SyncCalls: 1, Streams: 1})
 	stream.MarkIdle()
 	stream.MarkIdle()
 	checkCounts("while idle", Counts{})
 	stream.MarkActive()
 	stream.MarkActive()
-	checkCounts("active again", Counts{InFlight: 1, Streams: 1})
+	checkCounts("active again", Counts{SyncCalls: 1, Streams: 1})
 	stream.MarkIdle()
 	stream.End()
 	if got := f.Counts(); got != (Counts{}) || r.OpenCalls() != 0 {

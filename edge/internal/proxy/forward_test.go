@@ -191,7 +191,9 @@ func (p *testProxy) sendRaw(t *testing.T, method, request string) (*http.Respons
 // waitForIdle waits until no call is counted as open.
 func (p *testProxy) waitForIdle(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, 5*time.Second, "no call is counted any more", func() bool { return p.tracker.OpenCalls() == 0 })
+	testkit.Eventually(t, 5*time.Second, "no call is counted any more", func() bool {
+		return p.tracker.ActiveCount() == 0
+	})
 }
 
 func TestRequestTargetIsForwardedVerbatim(t *testing.T) {

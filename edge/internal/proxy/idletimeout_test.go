@@ -103,7 +103,7 @@ func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 			notify.Sleep(t.Context(), c.pause)
 		} else {
 			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
-				return p.tracker.OpenCalls() == 0
+				return p.tracker.ActiveCount() == 0
 			})
 		}
 		n, err := io.Copy(io.Discard, resp.Body)

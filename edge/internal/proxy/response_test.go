@@ -38,7 +38,7 @@ func TestResponseIsStreamedWithTrailers(t *testing.T) {
 	if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != "first" {
 		t.Fatalf("%q %v", first, err)
 	}
-	if p.tracker.OpenCalls() != 1 {
+	if p.tracker.ActiveCount() != 1 {
 		t.Error("an open stream is not counted")
 	}
 	close(sendSecondPart)
@@ -142,7 +142,7 @@ func TestWebSocketIsTunneledAndCountedAsOpen(t *testing.T) {
 	if _, err := io.ReadFull(r, echo); err != nil || string(echo) != "ping" {
 		t.Fatalf("%q %v", echo, err)
 	}
-	if p.tracker.OpenCalls() != 1 {
+	if p.tracker.ActiveCount() != 1 {
 		t.Error("an upgraded connection is not counted")
 	}
 	_ = c.Close()

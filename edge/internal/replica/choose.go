@@ -53,7 +53,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 		if r == nil {
 			return nil, false
 		}
-		// true enforces the warm-up limit and admits only one trial call to a suspected replica.
+		// true protects a replica that is warming up or due for a trial call.
 		if lease, ok := f.leaseIfWithinLimits(r, kind, true); ok {
 			return lease, true
 		}
@@ -72,10 +72,11 @@ func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bo
 	return nil, false
 }
 
-// leaseIfWithinLimits leases r if its limits allow. If enforceWarmupAndTrial is false, it ignores the warm-up
-// limit and admitTrial. It counts the call before checking that r is still usable, so that a draining replica
-// gets no call after it was reported with zero open calls.
-func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmupAndTrial bool) (*Lease, bool) {
+// leaseIfWithinLimits leases r if its limits allow. With protectReplica, it also refuses a call that exceeds
+// r's warm-up limit, or that loses the race to be the trial call after a suspicion of r has expired. It
+// counts the call before checking that r is still usable, so that a draining replica gets no call after it
+// was reported with zero open calls.
+func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, protectReplica bool) (*Lease, bool) {
 	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
@@ -90,7 +91,7 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmup
 	}
 	call, openCalls := f.load.BeginCall(&r.state.load, kind)
 	if !r.state.isUsable() ||
-		enforceWarmupAndTrial && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
+		protectReplica && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitUnlessTrialTaken()) {
 		call.End()
 		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
@@ -109,15 +110,18 @@ func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberPara
 // replica refuses connections while another merely has a full TCP accept backlog, because waiting for the
 // latter is better.
 func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
-	best := f.leastLoaded(skip)
+	best := f.bestAvailableReplica(skip)
 	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullAcceptBacklog() {
 		return nil
 	}
 	return best
 }
 
-// leastLoaded returns the available replica with the fewest open calls, breaking ties round-robin.
-func (f *Function) leastLoaded(skip func(*Replica) bool) *Replica {
+// bestAvailableReplica returns an available replica, or nil. It prefers one that is not suspected of being
+// faulty, then the one with the fewest open calls relative to its slow-start weight, and breaks ties
+// round-robin. With more than maxReplicasForFullScan replicas, it compares only two random ones, unless
+// neither is available.
+func (f *Function) bestAvailableReplica(skip func(*Replica) bool) *Replica {
 	replicas := f.Replicas()
 	if len(replicas) == 0 {
 		return nil
@@ -194,9 +198,10 @@ func (s *replicaState) weight(now time.Time) int64 {
 	return max(initialWeight, fullWeight*ageNanos/int64(slowStartDuration))
 }
 
-// admitTrial reports whether a call may go to the chosen replica. When a suspicion has expired, only the
-// first call is admitted, as a trial, and the suspicion is extended.
-func (s *replicaState) admitTrial() bool {
+// admitUnlessTrialTaken reports whether a call may go to the chosen replica. The first call after a suspicion
+// has expired is a trial: it renews the suspicion, so that other calls prefer other replicas until this one
+// responds. The result is false only for a call that loses the race to be that trial.
+func (s *replicaState) admitUnlessTrialTaken() bool {
 	suspectedUntil := s.suspectedUntil.Load()
 	if suspectedUntil == 0 {
 		return true
@@ -251,9 +256,12 @@ func (l *Lease) MarkResponded() {
 	}
 }
 
-// MarkDialFailed records a failed dial, so that other replicas are preferred for a while. If the connection
-// was refused, nothing listens there, so a scaler's early announcement of the replica (a hint) is dropped.
-// Otherwise the replica is busy (see dialLimiter), or unreachable if it has never accepted a connection.
+// MarkDialFailed records a failed dial, and suspects the replica so that others are preferred for a while.
+//
+// If refused is false, the dial timed out, and the replica's dialLimiter caps concurrent dials. If it is
+// true, nothing listens there. MarkDialFailed then records since when the replica has been refusing, has that
+// reported to the scalers once it persists, and drops the replica's hint, which is a scaler's early
+// announcement of it.
 func (l *Lease) MarkDialFailed(refused bool) {
 	l.markSuspected()
 	if !refused {

@@ -188,7 +188,7 @@ func TestWaking(t *testing.T) {
 			for _, c := range calls[1:] {
 				(<-c).lease.End()
 			}
-			if n := fx.loadTracker.OpenCalls(); n != 0 {
+			if n := fx.loadTracker.ActiveCount(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
@@ -350,7 +350,7 @@ func TestWaking(t *testing.T) {
 				<-c
 			}
 			synctest.Wait()
-			if n := fx.loadTracker.OpenCalls(); n != 0 {
+			if n := fx.loadTracker.ActiveCount(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
@@ -577,7 +577,7 @@ func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 	callers.Wait()
 	close(stop)
 	tableUpdater.Wait()
-	if n := fx.loadTracker.OpenCalls(); n != 0 {
+	if n := fx.loadTracker.ActiveCount(); n != 0 {
 		t.Errorf("%d open", n)
 	}
 }

@@ -4,7 +4,8 @@
 //	peer server  NAME DIR CLIENT-PORT ROUTE-PORT ALL-ROUTE-PORTS always|default
 //	peer gateway ADDRESS NATS-URL
 //
-// It prints "ready" once it is serving and exits on SIGTERM.
+// It prints "ready" once it has started, and exits on SIGTERM. The gateway may print it just before it listens, so
+// clients must retry their first connection.
 package main
 
 import (

@@ -36,7 +36,7 @@ spec:
 	})
 	replicaWatch := watchReplicas(t, "auto")
 	replicaWatch.waitForCount(t, 10*time.Second, 0)
-	if err := getOK("/function/auto/hello/x"); err != nil {
+	if err := getExpecting200("/function/auto/hello/x"); err != nil {
 		t.Fatal(err)
 	}
 	if firstChange := replicaWatch.waitForNext(t, 10*time.Second); firstChange.replicas != 2 {
@@ -48,7 +48,7 @@ spec:
 		var wg sync.WaitGroup
 		for range calls {
 			wg.Go(func() {
-				if err := getOK("/function/auto/slow?ms=10000"); err != nil {
+				if err := getExpecting200("/function/auto/slow?ms=10000"); err != nil {
 					t.Error(err)
 				}
 			})
@@ -116,7 +116,7 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	for range calls {
 		callers.Go(func() {
 			for ctx.Err() == nil {
-				if err := getOK("/function/" + name + "/slow?ms=500"); err != nil {
+				if err := getExpecting200("/function/" + name + "/slow?ms=500"); err != nil {
 					t.Error(err)
 					return
 				}

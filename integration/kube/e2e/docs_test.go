@@ -276,7 +276,7 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 			t.Errorf("%s has %d replicas", function, got)
 		}
 		eventually(t, 30*time.Second, function+" responds", func() error {
-			return getOK("/function/" + function + "/hello/x")
+			return getExpecting200("/function/" + function + "/hello/x")
 		})
 	}
 	p.checkAllCovered(t)

@@ -96,7 +96,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 		return resp.StatusCode, string(body), err
 	}
 	eventually(t, 60*time.Second, "the private function is known", func() error {
-		return getOK("/status-function/hidden")
+		return getExpecting200("/status-function/hidden")
 	})
 	var echoedRequest string // the function prints the request that it sees
 	eventually(t, 60*time.Second, "the route leads to the function", func() error {
@@ -119,7 +119,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 	if isFullRun() {
 		applyManifest(t, strings.Replace(functionManifest("Deployment", "lasting", "ReplicasMin", "1", "MaxBodySize", "1Gi"),
 			"demo-function:dev", "recorder:dev\n          env: [{name: RECORD, value: /dev/stdout}]", 1))
-		eventually(t, time.Minute, "the recorder responds", func() error { return getOK("/function/lasting/") })
+		eventually(t, time.Minute, "the recorder responds", func() error { return getExpecting200("/function/lasting/") })
 		longCallChecker{url: "http://127.0.0.1:" + port + "/function/lasting", readRecording: func() (string, error) {
 			return tryKubectl(t.Context(), "", "logs", "-n", namespace, "deployment/lasting")
 		}}.checkLongCalls(t)

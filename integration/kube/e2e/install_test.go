@@ -86,7 +86,7 @@ func TestInstall(t *testing.T) {
 			return err
 		})
 		startedAt := time.Now()
-		if err := getOK("/function/hello/hello/world"); err != nil {
+		if err := getExpecting200("/function/hello/hello/world"); err != nil {
 			dumpDiagnostics(t)
 			t.Fatal(err)
 		}

@@ -24,7 +24,8 @@ const (
 	demoOverlayDir = "../../../deploy/kubernetes/overlays/demo"
 )
 
-// publicURL returns the URL of the demo overlay's NodePort.
+// publicURL returns the edge's public URL: $SLIMFAAS_URL_E2E if it is set, or else the demo overlay's
+// NodePort.
 func publicURL() string {
 	if url := os.Getenv("SLIMFAAS_URL_E2E"); url != "" {
 		return url
@@ -120,7 +121,8 @@ func sendRequest(method, path string, header http.Header, body string) (int, str
 	return resp.StatusCode, string(raw), resp.Header, err
 }
 
-func getOK(path string) error {
+// getExpecting200 sends a GET request for path to the edge, and returns an error unless the status is 200.
+func getExpecting200(path string) error {
 	status, body, _, err := sendRequest(http.MethodGet, path, nil, "")
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("GET %s: %d %s", path, status, body)

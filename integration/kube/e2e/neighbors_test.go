@@ -367,7 +367,7 @@ func testScaleAdmissionPolicy(t *testing.T, labelledTenant tenant) {
 	})
 	kubectl(t, "label", "namespace", tenantC, "slimfaas.io/functions=true")
 	eventually(t, 60*time.Second, "with the label it is woken", func() error {
-		return getOK("/function/unlabelled." + tenantC + "/hello/x")
+		return getExpecting200("/function/unlabelled." + tenantC + "/hello/x")
 	})
 }
 

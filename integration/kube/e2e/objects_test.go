@@ -60,7 +60,7 @@ spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9
 		"meshed": "8080 (port web of container demo)",
 	} {
 		eventually(t, 60*time.Second, function+" responds", func() error {
-			return getOK("/function/" + function + "/hello/x")
+			return getExpecting200("/function/" + function + "/hello/x")
 		})
 		if out := edgeExplainOutput(t, function); !strings.Contains(out, wantText) {
 			t.Errorf("%q is not in %s", wantText, out)
@@ -103,7 +103,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 	}
 	for _, function := range []string{"sidecar", maxLengthName} {
 		eventually(t, 60*time.Second, function+" responds", func() error {
-			return getOK("/function/" + function + "/hello/x")
+			return getExpecting200("/function/" + function + "/hello/x")
 		})
 	}
 	if dir := os.Getenv("E2E_CLUSTER_DIR"); dir != "" {
@@ -112,13 +112,15 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 				filepath.Join("..", "..", "..", "bin", "demo-function")); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, 120*time.Second, "unpulled responds", func() error { return getOK("/function/unpulled/hello/x") })
+			eventually(t, 120*time.Second, "unpulled responds", func() error {
+				return getExpecting200("/function/unpulled/hello/x")
+			})
 		})
 	}
 	t.Run("deleted while a call waits", func(t *testing.T) {
 		applyManifest(t,
 			strings.ReplaceAll(functionManifest("Deployment", "doomed"), "slimfaas/demo-function:dev", "slimfaas/never:1"))
-		eventually(t, 10*time.Second, "doomed is known", func() error { return getOK("/status-function/doomed") })
+		eventually(t, 10*time.Second, "doomed is known", func() error { return getExpecting200("/status-function/doomed") })
 		result := make(chan string, 1)
 		go func() {
 			status, body, _, err := sendRequest(http.MethodGet, "/function/doomed/hello/x", nil, "")
@@ -158,7 +160,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 			return nil
 		})
 	})
-	if err := getOK("/function/good/hello/x"); err != nil {
+	if err := getExpecting200("/function/good/hello/x"); err != nil {
 		t.Error(err)
 	}
 }

@@ -45,7 +45,7 @@ func TestWithoutTheAPIServer(t *testing.T) {
 		"100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
 		functionManifest("Deployment", "idle", "TimeoutSecondBeforeSetReplicasMin", "10"))
 	waitForReplicas(t, "warm", 2)
-	eventually(t, 30*time.Second, "idle is awake", func() error { return getOK("/function/idle/hello/x") })
+	eventually(t, 30*time.Second, "idle is awake", func() error { return getExpecting200("/function/idle/hello/x") })
 	// Bypass the Service: after 40 s Kubernetes considers the node dead and briefly removes its pods from all
 	// Services.
 	t.Setenv("SLIMFAAS_URL_E2E", edgeURLs(t)[0])
@@ -101,7 +101,7 @@ func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
 	}
 	applyManifest(t,
 		functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(idleTimeout.Seconds()))))
-	eventually(t, 30*time.Second, "kept is awake", func() error { return getOK("/function/kept/hello/x") })
+	eventually(t, 30*time.Second, "kept is awake", func() error { return getExpecting200("/function/kept/hello/x") })
 	oldLeader, err := leaderPod(t)
 	if err != nil {
 		t.Fatal(err)
@@ -124,14 +124,14 @@ func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
 	// Keep the function awake with calls that the frozen scaler does not see. By its stale state the function
 	// is idle.
 	for time.Since(frozenAt) < freezeDuration {
-		if err := getOK("/function/kept/hello/x"); err != nil {
+		if err := getExpecting200("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(200 * time.Millisecond) // pause between calls
 	}
 	resumeLeader()
 	for deadline := time.Now().Add(observeDuration); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if err := getOK("/function/kept/hello/x"); err != nil {
+		if err := getExpecting200("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
 		if desiredReplicas, _ := replicaCounts(t, "deployment", "kept"); desiredReplicas != 1 {

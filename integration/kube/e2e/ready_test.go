@@ -45,7 +45,7 @@ func TestColdCallsRespectProbes(t *testing.T) {
 					}
 					return nil
 				})
-				if err := getOK("/function/" + name + "/hello/x"); err != nil {
+				if err := getExpecting200("/function/" + name + "/hello/x"); err != nil {
 					t.Errorf("round %d: %v", round, err)
 				}
 			}
@@ -111,7 +111,9 @@ func TestContainerCrashCausesNo503(t *testing.T) {
 		name := fmt.Sprintf("ending%d", i)
 		applyManifest(t, functionManifest("Deployment", name, "ReplicasMin", "1"))
 		t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
-		eventually(t, time.Minute, name+" responds", func() error { return getOK("/function/" + name + "/hello/x") })
+		eventually(t, time.Minute, name+" responds", func() error {
+			return getExpecting200("/function/" + name + "/hello/x")
+		})
 		waitForRollout(t, "deployment/"+name)
 		pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "jsonpath={.items[0].metadata.name}")
 		var callers sync.WaitGroup
@@ -152,9 +154,11 @@ func TestDependencyStopsAfterDependent(t *testing.T) {
 	applyManifest(t, functionManifest("Deployment", "ledger", "TimeoutSecondBeforeSetReplicasMin", "1")+
 		functionManifest("Deployment", "office", "TimeoutSecondBeforeSetReplicasMin", "3", "DependsOn", "ledger"))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "office", "ledger") })
-	eventually(t, time.Minute, "the application responds", func() error { return getOK("/function/office/hello/x") })
+	eventually(t, time.Minute, "the application responds", func() error {
+		return getExpecting200("/function/office/hello/x")
+	})
 	for round := range rounds {
-		if err := getOK("/function/office/hello/x"); err != nil {
+		if err := getExpecting200("/function/office/hello/x"); err != nil {
 			t.Errorf("round %d: %v", round, err)
 		}
 		eventually(t, time.Minute, "both sleep", func() error {

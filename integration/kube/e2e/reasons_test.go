@@ -26,7 +26,7 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 			"deployment/elsewhere")
 	})
 	for _, name := range []string{"unaccounted", "unaccounted-set", "elsewhere"} {
-		eventually(t, 20*time.Second, name+" is known", func() error { return getOK("/status-function/" + name) })
+		eventually(t, 20*time.Second, name+" is known", func() error { return getExpecting200("/status-function/" + name) })
 	}
 	waitForReplicas(t, "elsewhere", 1)
 	for name, wantHint := range map[string]string{

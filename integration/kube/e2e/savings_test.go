@@ -40,7 +40,9 @@ func TestSavingsComeFromRequests(t *testing.T) {
 		"          env: [{name: HOLD_MB, value: \"200\"}]\n"+
 		"          resources: {requests: {memory: 200M, cpu: 10m}}\n")
 	t.Cleanup(func() { kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/"+name) })
-	eventually(t, 2*time.Minute, name+" responds", func() error { return getOK("/function/" + name + "/hello/x") })
+	eventually(t, 2*time.Minute, name+" responds", func() error {
+		return getExpecting200("/function/" + name + "/hello/x")
+	})
 	eventually(t, 3*time.Minute, name+" has been asleep for 40 percent of its lifetime", func() error {
 		mu.Lock()
 		defer mu.Unlock()

@@ -30,7 +30,7 @@ func TestDotNetDemoManifests(t *testing.T) {
 	}
 	for _, function := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
 		elapsed := eventually(t, 120*time.Second, function+" responds", func() error {
-			return getOK("/function/" + function + "/hello/guillaume")
+			return getExpecting200("/function/" + function + "/hello/guillaume")
 		})
 		t.Logf("%s responded after %v", function, elapsed.Round(100*time.Millisecond))
 	}
@@ -51,7 +51,7 @@ func TestDotNetDemoManifests(t *testing.T) {
 		}
 		return nil
 	})
-	if err := getOK("/function/fibonacci2/hello/again"); err != nil {
+	if err := getExpecting200("/function/fibonacci2/hello/again"); err != nil {
 		t.Error(err)
 	}
 	if desiredReplicas, _ := replicaCounts(t, "statefulset", "mysql"); desiredReplicas != 1 {

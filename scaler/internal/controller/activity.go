@@ -42,7 +42,7 @@ func (t *leaderTerm) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 	var ops []*wire.Op
 	var batch *wire.RecordActivity
 	activeAtByFunction := map[string]time.Time{}
-	for name, activeAt := range t.latestActivity {
+	for name, activeAt := range t.activityToSave {
 		if activeAt.Sub(t.savedActivity[name]) < minChange {
 			continue
 		}

@@ -50,7 +50,7 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 	leader.Publisher.BeginTerm(1)
 	return &benchLeader{leaderTerm: &leaderTerm{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
-		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+		savedActivity: map[string]time.Time{}, activityToSave: map[string]time.Time{},
 	}}
 }
 

@@ -107,7 +107,7 @@ func TestBenchFlashCrowd(t *testing.T) {
 		leader.QueueDemand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
 		term := &leaderTerm{
 			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
-			savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+			savedActivity: map[string]time.Time{}, activityToSave: map[string]time.Time{},
 			results: make(chan taskResult),
 		}
 		startedAt, lastReportAt, lastBusyAt := time.Now(), time.Time{}, time.Time{}

@@ -73,6 +73,8 @@ func (t *leaderTerm) reconcile(
 	evaluator := decide.NewEvaluator(now, functions)
 	metrics := make([]FunctionMetrics, 0, len(functions))
 	var records []*wire.FunctionRecord
+	// An operator can ask to keep every function awake. The request first wakes functions after their
+	// dependencies, and later regardless of them. A pass is due when it moves to that second stage.
 	_, nextPassAt = t.keepAwakeStage(now)
 	for _, input := range functions {
 		st, fn := t.states[input.Name], workloads.Functions[input.Name]
@@ -93,7 +95,8 @@ func (t *leaderTerm) reconcile(
 		case drain.Publish:
 			st.drain.PublishedVersion = st.lastPublished.version
 			nextPassAt = earliestAfter(nextPassAt, t.drainDeadline(st), now)
-		case drain.RefreshEdges:
+		case drain.RereadEdgeList:
+			// The list of live edges is part of the queue's state.
 			refreshQueueState = true
 		case drain.Stop:
 			t.requestScaleDown(ctx, fn, st)
@@ -139,7 +142,7 @@ func (t *leaderTerm) decisionInputs(
 	lastWakeAt := t.Waker.LastWakes()
 	wakeErrors := t.Waker.WakeErrors()
 	inputs := make([]*decide.Function, 0, len(workloads.Functions))
-	keepAwake, _ := t.keepAwakeStage(now)
+	keepAwakeStage, _ := t.keepAwakeStage(now)
 	for name, fn := range workloads.Functions {
 		st := t.states[name]
 		if st == nil {
@@ -167,10 +170,12 @@ func (t *leaderTerm) decisionInputs(
 			ReplicaOverride:   t.queueState.overrides[name],
 			DeployedAt:        fn.DeployedAt,
 		}
+		// Paused means that an operator holds the function at zero replicas. It is unrelated to freezing a
+		// container.
 		pausedSince, paused := workloads.PausedSince(fn)
 		input.Paused = paused
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
-		input.KeepAwakeStage = keepAwake
+		input.KeepAwakeStage = keepAwakeStage
 		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
 			input.RequestedReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
@@ -200,17 +205,21 @@ func (t *leaderTerm) decisionInputs(
 		if input.LastWakeRequestAt.After(st.lastActiveAt) {
 			st.lastActiveAt = input.LastWakeRequestAt
 		}
-		input.LastLiveTrafficAt = maxTime(load.LastActiveAt, st.lastActiveAt)
-		input.LastKnownActivityAt = maxTime(input.LastLiveTrafficAt, t.queueState.lastActiveAt[name])
+		// Observed activity is what the edges report, plus the work, trigger demand and wakes seen above.
+		// Known activity also includes the time that is stored in the queue.
+		input.LastObservedActivityAt = maxTime(load.LastActiveAt, st.lastActiveAt)
+		input.LastKnownActivityAt = maxTime(input.LastObservedActivityAt, t.queueState.lastActiveAt[name])
 		if fn.CreatedAfterSync || input.LastKnownActivityAt.IsZero() {
 			input.DiscoveredOrStartedAt = fn.FirstSeenAt
 		}
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
 		// idle time.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.ScaledFromZeroAt)
+		// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
+		// the queue's state has been read, activeAt lacks the stored time and may be wrong.
 		if activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() &&
-			activeAt.After(t.latestActivity[name]) {
-			t.latestActivity[name] = activeAt
+			activeAt.After(t.activityToSave[name]) {
+			t.activityToSave[name] = activeAt
 		}
 		inputs = append(inputs, input)
 	}

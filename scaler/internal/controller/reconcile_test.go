@@ -61,7 +61,7 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set
 	leader.Publisher.BeginTerm(1)
 	term := &leaderTerm{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
-		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+		savedActivity: map[string]time.Time{}, activityToSave: map[string]time.Time{},
 	}
 	term.reconcile(t.Context(), time.Now(), true)
 	return term, workloadSet

@@ -22,7 +22,7 @@ type leaderTerm struct {
 	lastWorkloads    *workload.Snapshot // as of the last pass
 	states           map[string]*functionState
 	savedActivity    map[string]time.Time // last activity stored in the queue, by function
-	latestActivity   map[string]time.Time // last activity observed, by function
+	activityToSave   map[string]time.Time // last activity observed, by function; see unsavedActivity
 	results          chan taskResult
 	requestsInFlight int       // to the orchestrator
 	scaleUps         []scaleUp // collected during the current pass
@@ -43,7 +43,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 	ctx, cancel := context.WithCancel(ctx)
 	t := &leaderTerm{
 		Controller: c, holdsLock: holdsLock, startedAt: time.Now(), states: map[string]*functionState{},
-		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}, results: make(chan taskResult),
+		savedActivity: map[string]time.Time{}, activityToSave: map[string]time.Time{}, results: make(chan taskResult),
 	}
 	defer t.tasks.Wait()
 	defer cancel()

@@ -24,7 +24,7 @@ func (t *leaderTerm) updateRecordsWithoutWorkload(
 			if workloads.Functions[name] == nil {
 				names = append(names, name)
 				delete(t.states, name)
-				delete(t.latestActivity, name)
+				delete(t.activityToSave, name)
 				delete(t.savedActivity, name)
 			}
 		}

@@ -385,7 +385,7 @@ func TestDecideWithDependencies(t *testing.T) {
 		"recent reported activity wakes a dependency that sleeps": {
 			functions: []*decide.Function{
 				newFunction("a", combine(dependsOn("b"), withReadyReplica, func(f *decide.Function) {
-					f.LastKnownActivityAt, f.LastLiveTrafficAt = ago(time.Second), ago(time.Second)
+					f.LastKnownActivityAt, f.LastObservedActivityAt = ago(time.Second), ago(time.Second)
 				})),
 				newFunction("b", nil),
 			},

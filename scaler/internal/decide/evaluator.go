@@ -71,7 +71,7 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 		cause: ev.wakeCause(f),
 		lastActivityAt: latestTime(f.DiscoveredOrStartedAt, f.LastKnownActivityAt, f.LastWakeRequestAt,
 			f.ReadySince),
-		lastPropagatingActivityAt: latestTime(f.LastLiveTrafficAt, f.LastWakeRequestAt),
+		lastPropagatingActivityAt: latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt),
 	}
 	if n.cause != "" {
 		n.lastActivityAt, n.lastPropagatingActivityAt = ev.now, ev.now

@@ -67,13 +67,13 @@ type Function struct {
 	// DiscoveredOrStartedAt is when a function without history was first seen, or when it was last scaled up from zero. It
 	// starts the idle timeout but wakes no other function.
 	DiscoveredOrStartedAt time.Time
-	// LastKnownActivityAt is the later of LastLiveTrafficAt and the activity time that earlier leaders stored
-	// in the queue. It restarts the idle timeout.
+	// LastKnownActivityAt is the later of LastObservedActivityAt and the activity time that earlier leaders
+	// stored in the queue. It restarts the idle timeout.
 	LastKnownActivityAt time.Time
-	// LastLiveTrafficAt is when this scaler last saw calls or other work for the function. Unlike the stored
+	// LastObservedActivityAt is when this scaler last saw calls or other work for the function. Unlike the stored
 	// activity time, it also wakes the function's dependencies.
-	LastLiveTrafficAt time.Time
-	LastWakeRequestAt time.Time
+	LastObservedActivityAt time.Time
+	LastWakeRequestAt      time.Time
 	// DeployedAt is when the pod template changed while the function slept. It is reset once the function has
 	// run and gone back to sleep.
 	DeployedAt time.Time

@@ -27,7 +27,7 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 				f.OpenCalls.InFlight = 1
 			}
 			if f.OpenCalls.Any() {
-				f.LastKnownActivityAt, f.LastLiveTrafficAt = now, now
+				f.LastKnownActivityAt, f.LastObservedActivityAt = now, now
 			}
 			if d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f); d.Replicas != f.RequestedReplicas {
 				f.RequestedReplicas, f.ReadyReplicas = d.Replicas, d.Replicas

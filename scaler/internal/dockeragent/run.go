@@ -21,10 +21,10 @@ import (
 type jobRun struct {
 	name, id, job string // immutable
 
-	wakeup          notify.Signal   // signaled when its container changes, after a sync, and by DropRun
-	ctx             context.Context // canceled by requestDelete
-	requestDelete   context.CancelFunc
-	firstStateKnown chan struct{} // closed once its state has been read from the engine
+	wakeup            notify.Signal   // signaled when its container changes, after a sync, and by DropRun
+	ctx               context.Context // canceled by requestDelete
+	requestDelete     context.CancelFunc
+	initialStateKnown chan struct{} // closed once its state has been read from the engine
 
 	spec    *containerSpec // the container to create; nil once it exists
 	isFinal bool           // its state no longer changes; it only waits to be dropped
@@ -43,13 +43,13 @@ func (r *runManager) adoptRun(state wire.LocalRun) *jobRun {
 // r.publishedState, which scalers watch. The caller holds r.mu.
 func (r *runManager) superviseRun(state wire.LocalRun, spec *containerSpec) *jobRun {
 	tracked := &jobRun{
-		name:            state.Name,
-		id:              state.ID,
-		job:             state.Job,
-		wakeup:          notify.NewSignal(),
-		firstStateKnown: make(chan struct{}),
-		spec:            spec,
-		isFinal:         state.Ended(),
+		name:              state.Name,
+		id:                state.ID,
+		job:               state.Job,
+		wakeup:            notify.NewSignal(),
+		initialStateKnown: make(chan struct{}),
+		spec:              spec,
+		isFinal:           state.Ended(),
 	}
 	tracked.ctx, tracked.requestDelete = context.WithCancel(r.rootCtx)
 	r.runs[state.Name] = tracked
@@ -253,22 +253,23 @@ func (r *runManager) publishRun(tracked *jobRun, state wire.LocalRun) {
 	// An engine restart resets the count.
 	state.Attempts = max(state.Attempts, r.publishedState.Run(tracked.name).Attempts)
 	r.publishedState.Publish(state)
-	tracked.signalFirstState()
+	tracked.markInitialStateKnown()
 }
 
-// signalFirstState closes firstStateKnown if it is still open. The caller holds runManager.mu.
-func (tracked *jobRun) signalFirstState() {
+// markInitialStateKnown closes initialStateKnown if it is still open, which releases those who wait for the
+// run's state. The caller holds runManager.mu.
+func (tracked *jobRun) markInitialStateKnown() {
 	select {
-	case <-tracked.firstStateKnown:
+	case <-tracked.initialStateKnown:
 	default:
-		close(tracked.firstStateKnown)
+		close(tracked.initialStateKnown)
 	}
 }
 
 func (r *runManager) deleteRun(tracked *jobRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	tracked.signalFirstState()
+	tracked.markInitialStateKnown()
 	delete(r.runs, tracked.name)
 	r.publishedState.Delete(tracked.name)
 }

@@ -47,7 +47,9 @@ func (r *runManager) restoreResults() {
 	defer r.mu.Unlock()
 	for _, result := range results {
 		if r.runs[result.Name] == nil {
-			r.adoptRun(result).signalFirstState()
+			// adoptRun publishes the result. It is final, so nobody needs to wait for a state from the
+			// engine.
+			r.adoptRun(result).markInitialStateKnown()
 		}
 	}
 }

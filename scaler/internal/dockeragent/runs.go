@@ -229,7 +229,7 @@ func (r *runManager) syncAll(ctx context.Context) error {
 	r.mu.Unlock()
 	for _, tracked := range adopted {
 		select {
-		case <-tracked.firstStateKnown:
+		case <-tracked.initialStateKnown:
 		case <-time.After(startTimeout):
 			return fmt.Errorf("timed out reading the state of run %s", tracked.name)
 		case <-ctx.Done():

@@ -93,10 +93,10 @@ type Action int
 
 // Actions.
 const (
-	Wait         Action = iota
-	Publish             // publish the victims as draining, and store the record's version in PublishedVersion
-	RefreshEdges        // reread the live edges: one that started after the last read may be calling a victim
-	Stop                // ask the orchestrator to stop the Stoppable victims
+	Wait           Action = iota
+	Publish               // publish the victims as draining, and store the record's version in PublishedVersion
+	RereadEdgeList        // reread the live edges: one that started after the last read may be calling a victim
+	Stop                  // ask the orchestrator to stop the Stoppable victims
 )
 
 // Step advances a drain. It returns the new state (nil if there is no drain or it was cancelled), the next
@@ -144,7 +144,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	case in.ScaleDownBlocker != "":
 		return next, Wait, in.ScaleDownBlocker
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
-		return next, RefreshEdges, "a fresh list of the live edges"
+		return next, RereadEdgeList, "a fresh list of the live edges"
 	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
 		return next, Stop, waitingFor
 	}

@@ -83,19 +83,19 @@ func TestDrainToZeroWaitsForEveryEdge(t *testing.T) {
 		edgeReports("edge-1", victim(0), 2).
 		step(drain.Wait, "2 open on fn-hello-0 at edge-1", victim(0)).
 		edgeReports("edge-1", victim(0), 0).
-		step(drain.RefreshEdges, "live edges", victim(0)).
-		refreshEdges().
+		step(drain.RereadEdgeList, "live edges", victim(0)).
+		rereadEdgeList().
 		step(drain.Stop, "", victim(0))
 }
 
-func (s *script) refreshEdges() *script { s.in.EdgesReadAt = s.now; return s }
+func (s *script) rereadEdgeList() *script { s.in.EdgesReadAt = s.now; return s }
 
 func TestActivityCancelsADrain(t *testing.T) {
 	t.Parallel()
 	newScript(t, 1).setTarget(0).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
-		step(drain.RefreshEdges, "", victim(0)).
+		step(drain.RereadEdgeList, "", victim(0)).
 		setTarget(1).
 		step(drain.Wait, ""). // cancelled: no victims
 		setTarget(0).
@@ -108,7 +108,7 @@ func TestReportForLaterVersionCounts(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).setTarget(0).step(drain.Publish, "", victim(0))
 	s.publishedSeq += 5
-	s.edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).step(drain.RefreshEdges, "", victim(0))
+	s.edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).step(drain.RereadEdgeList, "", victim(0))
 }
 
 func TestTimeoutEndsDrain(t *testing.T) {
@@ -119,22 +119,22 @@ func TestTimeoutEndsDrain(t *testing.T) {
 		advanceClock(30*time.Second-1).
 		step(drain.Wait, "1 open", victim(1)).
 		advanceClock(1).
-		step(drain.RefreshEdges, "", victim(1)).
-		refreshEdges().
+		step(drain.RereadEdgeList, "", victim(1)).
+		rereadEdgeList().
 		step(drain.Stop, "", victim(1))
 }
 
 func TestEdgesAreRereadAfterVictimBecomesIdle(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).setTarget(0).refreshEdges().advanceClock(time.Second).
+	s := newScript(t, 1).setTarget(0).rereadEdgeList().advanceClock(time.Second).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
-		step(drain.RefreshEdges, "", victim(0)).
-		refreshEdges()
+		step(drain.RereadEdgeList, "", victim(0)).
+		rereadEdgeList()
 	s.advanceClock(time.Second).edgeReports("edge-1", victim(0), 1).
 		step(drain.Wait, "1 open", victim(0)).
 		advanceClock(time.Second).edgeReports("edge-1", victim(0), 0).
-		step(drain.RefreshEdges, "", victim(0))
+		step(drain.RereadEdgeList, "", victim(0))
 }
 
 func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
@@ -142,9 +142,9 @@ func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
 	s := newScript(t, 1).setTarget(0).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
-		step(drain.RefreshEdges, "", victim(0))
+		step(drain.RereadEdgeList, "", victim(0))
 	s.in.LiveEdges = append(s.in.LiveEdges, "edge-2")
-	s.refreshEdges().step(drain.Wait, "edge-2 to stop routing", victim(0))
+	s.rereadEdgeList().step(drain.Wait, "edge-2 to stop routing", victim(0))
 }
 
 func TestScaleDownBlockerPreventsStop(t *testing.T) {
@@ -155,7 +155,7 @@ func TestScaleDownBlockerPreventsStop(t *testing.T) {
 	s.in.ScaleDownBlocker = ""
 	s.step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0)
 	s.in.ScaleDownBlocker = "edge-7 vanished"
-	s.refreshEdges().step(drain.Wait, "edge-7 vanished", victim(0))
+	s.rereadEdgeList().step(drain.Wait, "edge-7 vanished", victim(0))
 	s.in.ScaleDownBlocker = ""
 	s.step(drain.Stop, "", victim(0))
 }
@@ -168,7 +168,7 @@ func TestChangedTargetKeepsExistingVictims(t *testing.T) {
 		setTarget(2).
 		step(drain.Publish, "", victim(2)).
 		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).
-		step(drain.RefreshEdges, "", victim(2)).
+		step(drain.RereadEdgeList, "", victim(2)).
 		setTarget(0).
 		step(drain.Publish, "", victim(0), victim(1), victim(2))
 }
@@ -177,14 +177,14 @@ func TestReplicasWithoutAddressNeedNoDrain(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).setTarget(1)
 	s.in.Replicas[0].Routable = false
-	s.step(drain.RefreshEdges, "", victim(0)).refreshEdges().step(drain.Stop, "", victim(0))
+	s.step(drain.RereadEdgeList, "", victim(0)).rereadEdgeList().step(drain.Stop, "", victim(0))
 }
 
 func TestMissingReplicasNeedNoVictim(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 3).setTarget(1)
 	s.in.Replicas = s.in.Replicas[:1]
-	s.step(drain.RefreshEdges, "").refreshEdges().step(drain.Stop, "")
+	s.step(drain.RereadEdgeList, "").rereadEdgeList().step(drain.Stop, "")
 }
 
 // expectStopped checks the stoppable victims and the remaining count, and then removes those victims.
@@ -210,13 +210,13 @@ func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
-	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).refreshEdges().
+	s.step(drain.RereadEdgeList, "live edges", victim(1), victim(2), victim(3)).rereadEdgeList().
 		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(2, victim(1), victim(3)).
 		advanceClock(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
 	s.in.Replicas[0].OpenCalls = 3 // the remaining replica is busy too
 	s.in.Replicas[1].OpenCalls = 1
 	s.advanceClock(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
-		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).refreshEdges().
+		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).rereadEdgeList().
 		step(drain.Stop, "", victim(2)).expectStopped(1, victim(2))
 }
 
@@ -250,7 +250,7 @@ func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 		victim(0), 0).
 		advanceClock(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		advanceClock(time.Hour).step(drain.Wait, "3 open", victim(0)).
-		edgeReports("edge-0", victim(0), 0).refreshEdges().step(drain.Stop, "", victim(0)).expectStopped(2, victim(0))
+		edgeReports("edge-0", victim(0), 0).rereadEdgeList().step(drain.Stop, "", victim(0)).expectStopped(2, victim(0))
 }
 
 func TestStopAllAtOnceWaitsForEveryVictim(t *testing.T) {
@@ -261,11 +261,11 @@ func TestStopAllAtOnceWaitsForEveryVictim(t *testing.T) {
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(0), 0).edgeReports(edge, victim(1), 1)
 	}
-	s.refreshEdges().step(drain.Wait, "1 open", victim(0), victim(1))
+	s.rereadEdgeList().step(drain.Wait, "1 open", victim(0), victim(1))
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0)
 	}
-	s.refreshEdges().step(drain.Stop, "", victim(0), victim(1)).expectStopped(0, victim(0), victim(1))
+	s.rereadEdgeList().step(drain.Stop, "", victim(0), victim(1)).expectStopped(0, victim(0), victim(1))
 }
 
 // A StatefulSet always stops its highest ordinal first, whether or not it is busy.
@@ -277,7 +277,8 @@ func TestOrderedDrainBlocksLowerOrdinals(t *testing.T) {
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
-	s.refreshEdges().step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(3, victim(3)).
+	s.rereadEdgeList().step(drain.Stop, "1 open on fn-hello-2",
+		victim(1), victim(2), victim(3)).expectStopped(3, victim(3)).
 		step(drain.Wait, "1 open on fn-hello-2", victim(1), victim(2))
 }
 

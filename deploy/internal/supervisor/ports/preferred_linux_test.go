@@ -8,12 +8,12 @@ import (
 
 // assignDashboardPorts assigns a port with the purpose "page" (the dashboard) to each of two processes, "a"
 // and "b". They prefer portA and portB, where 0 means no preference. The result is also stored at path.
-func assignDashboardPorts(t *testing.T, b *Block, path string, portA, portB int) Assignments {
+func assignDashboardPorts(t *testing.T, block *Block, path string, portA, portB int) Assignments {
 	t.Helper()
 	requests := []Request{
 		{Process: "a", Purpose: "page", PreferredPort: portA}, {Process: "b", Purpose: "page", PreferredPort: portB},
 	}
-	assigned, err := b.AssignPorts(path, requests, avoidNone)
+	assigned, err := block.AssignPorts(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,10 +24,11 @@ func TestAssignPortsUsesPreferredOrNextFreePort(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	// a always prefers 19631 and b 19632. portA and portB are the ports that they must get.
-	expectPorts := func(situation string, b *Block, path string, portA, portB int) {
+	// Process "a" always prefers 19631, and process "b" 19632. portA and portB are the ports that they must
+	// get.
+	expectPorts := func(situation string, block *Block, path string, portA, portB int) {
 		t.Helper()
-		assigned := assignDashboardPorts(t, b, path, 19631, 19632)
+		assigned := assignDashboardPorts(t, block, path, 19631, 19632)
 		if assigned["a"]["page"] != portA || assigned["b"]["page"] != portB || assigned["a"][LegacyPurpose("page")] != 0 {
 			t.Errorf("%s: %v", situation, assigned)
 		}
@@ -39,13 +40,15 @@ func TestAssignPortsUsesPreferredOrNextFreePort(t *testing.T) {
 	expectPorts("while another program has the port", block, path, 19633, 19632)
 	other.Close()
 	expectPorts("when the port is free again", block, path, 19631, 19632)
-	// The first stack still holds 19631, 19632 and, from the first step, 19633. b reaches 19634 before a
-	// does.
+	// The first stack still holds 19631, 19632 and, from the first step, 19633. The requests search upward
+	// from their preferred ports in turns, one port at a time, so process "b" reaches 19634 before process
+	// "a" does.
 	expectPorts("while another stack has reserved the ports", mustReserveBlock(t, path+"2"), path+"2", 19635, 19634)
 }
 
 // A legacy port is the arbitrary port that a listener had before it had a preferred one. It stays assigned,
-// under the key LegacyPurpose(purpose), so that it can be forwarded.
+// under the key LegacyPurpose(purpose), so that the supervisor can forward connections from it to the new
+// port.
 func TestAssignPortsKeepsLegacyPortBesidePreferred(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")

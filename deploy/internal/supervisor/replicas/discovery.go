@@ -17,35 +17,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// StartupHistory is a cache of what was discovered when each function last started: whether it ignores $PORT
-// and binds a port of its own, and whether it serves the path of its HTTP health check. It is stored in a
-// file, so that later starts can skip the discovery. A nil StartupHistory remembers nothing.
-type StartupHistory struct {
+// DiscoveryCache holds what was discovered when each function last started: whether it ignores $PORT and
+// binds a port of its own, and whether it serves the path of its HTTP health check. It is stored in a file,
+// so that later starts can skip the discovery. A nil DiscoveryCache remembers nothing.
+type DiscoveryCache struct {
 	path string
 	log  *slog.Logger
 
 	mu      sync.Mutex // guards entries, which is keyed by cacheKey
-	entries map[string]startupRecord
+	entries map[string]discoveryEntry
 }
 
-// startupRecord is the cache entry of one function.
-type startupRecord struct {
+// discoveryEntry is the cache entry of one function.
+type discoveryEntry struct {
 	HealthPathState string `json:"health,omitempty"` // healthPathPresent, healthPathAbsent, or empty if unknown
 	HardcodedPort   int    `json:"port,omitempty"`   // the port that the function binds instead of $PORT, or 0
 }
 
-// Values of startupRecord.HealthPathState.
+// Values of discoveryEntry.HealthPathState.
 const (
 	healthPathPresent = "yes"
 	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
 )
 
-// maxCacheEntries limits the size of a StartupHistory. Beyond it, arbitrary entries are evicted.
+// maxCacheEntries limits the size of a DiscoveryCache. Beyond it, arbitrary entries are evicted.
 const maxCacheEntries = 1000
 
-// LoadStartupHistory loads the cache from path. If the file is missing or invalid, the cache starts empty.
-func LoadStartupHistory(path string, log *slog.Logger) *StartupHistory {
-	cache := &StartupHistory{path: path, log: log, entries: map[string]startupRecord{}}
+// LoadDiscoveryCache loads the cache from path. If the file is missing or invalid, the cache starts empty.
+func LoadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
+	cache := &DiscoveryCache{path: path, log: log, entries: map[string]discoveryEntry{}}
 	content, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(content, &cache.entries)
@@ -54,7 +54,7 @@ func LoadStartupHistory(path string, log *slog.Logger) *StartupHistory {
 		log.Warn("reading discovery cache failed; discovering again", "err", err)
 	}
 	if cache.entries == nil {
-		cache.entries = map[string]startupRecord{}
+		cache.entries = map[string]discoveryEntry{}
 	}
 	return cache
 }
@@ -66,43 +66,43 @@ func cacheKey(fn *manifest.Function) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (h *StartupHistory) get(fn *manifest.Function) startupRecord {
-	if h == nil {
-		return startupRecord{}
+func (c *DiscoveryCache) get(fn *manifest.Function) discoveryEntry {
+	if c == nil {
+		return discoveryEntry{}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.entries[cacheKey(fn)]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[cacheKey(fn)]
 }
 
 // update changes the entry of a function, and saves the file if the entry differs.
-func (h *StartupHistory) update(fn *manifest.Function, change func(*startupRecord)) {
-	if h == nil {
+func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discoveryEntry)) {
+	if c == nil {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	before := h.entries[cacheKey(fn)]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.entries[cacheKey(fn)]
 	after := before
 	change(&after)
 	if after == before {
 		return
 	}
-	h.entries[cacheKey(fn)] = after
-	for otherKey := range maps.Keys(h.entries) {
-		if len(h.entries) > maxCacheEntries && otherKey != cacheKey(fn) {
-			delete(h.entries, otherKey)
+	c.entries[cacheKey(fn)] = after
+	for otherKey := range maps.Keys(c.entries) {
+		if len(c.entries) > maxCacheEntries && otherKey != cacheKey(fn) {
+			delete(c.entries, otherKey)
 		}
 	}
-	if err := h.save(); err != nil {
-		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
+	if err := c.save(); err != nil {
+		c.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
 	}
 }
 
-func (h *StartupHistory) save() error {
-	content, err := json.MarshalIndent(h.entries, "", "  ")
+func (c *DiscoveryCache) save() error {
+	content, err := json.MarshalIndent(c.entries, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the discovery cache: %w", err)
 	}
-	return atomicfile.Write(h.path, append(content, '\n'))
+	return atomicfile.Write(c.path, append(content, '\n'))
 }

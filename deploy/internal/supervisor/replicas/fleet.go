@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options configure a Fleet. All fields except StartupHistory, IsPaused, NoRestart and ForceStopCh are
+// Options configure a Fleet. All fields except DiscoveryCache, IsPaused, NoRestart and ForceStopCh are
 // required.
 type Options struct {
 	// Namespace is the manifest's name, which is reported as the namespace of every workload.
@@ -29,7 +29,7 @@ type Options struct {
 	Ports          *ports.Allocator
 	Environ        []string                   // the environment that functions inherit
 	URL            string                     // the stack's public URL, passed to functions as SLIMFAAS_URL
-	StartupHistory *StartupHistory            // ports and health checks seen at earlier starts; may be nil
+	DiscoveryCache *DiscoveryCache            // ports and health checks seen at earlier starts; may be nil
 	IsPaused       func(function string) bool // whether an operator paused it; nil: none is paused
 	NoRestart      bool                       // do not restart a replica that exits
 	ForceStopCh    <-chan struct{}            // closing it kills all stopping replicas at once

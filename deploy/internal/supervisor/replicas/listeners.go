@@ -19,8 +19,10 @@ type listenerTracker struct {
 // foreignSocket is a listening socket that was not found in the process tree. It may belong to a port
 // forwarder, which listens on behalf of the process.
 type foreignSocket struct {
-	firstSeenAt      time.Time // zero if the socket is known not to forward to the process
-	ownerSearchCount int       // how many times the process tree was searched for the socket's owner
+	// forwarderCandidateSince is when scan first found the socket. It is zero if the socket cannot be a
+	// forwarder, because it is older than the process or belongs to another supervised process.
+	forwarderCandidateSince time.Time
+	ownerSearchCount        int // how many times the process tree was searched for the socket's owner
 
 	searchedAllProcesses bool // the last search covered all processes of the machine
 }
@@ -49,9 +51,11 @@ func newListenerTracker() (*listenerTracker, error) {
 }
 
 // scan returns the listening sockets of the process tree, and all others. The socket list may be up to maxAge
-// old. If port is not 0, the owner of a new socket is looked up only on that port. With searchAllProcesses,
-// it also finds processes that a system service started on behalf of the tree, which takes a few
-// milliseconds.
+// old. If port is not 0, only sockets on that port are checked, so a new socket on another port is returned
+// in others even if the tree owns it.
+//
+// With searchAllProcesses, the tree also includes processes that a system service started on its behalf, so
+// their sockets are returned in own. That search takes a few milliseconds.
 func (l *listenerTracker) scan(
 	maxAge time.Duration, port int, searchAllProcesses bool,
 ) (own, others []ports.Socket, err error) {
@@ -81,7 +85,7 @@ func (l *listenerTracker) scan(
 				continue
 			}
 			if l.foreignSockets[s.ID] == nil {
-				l.foreignSockets[s.ID] = &foreignSocket{firstSeenAt: time.Now()}
+				l.foreignSockets[s.ID] = &foreignSocket{forwarderCandidateSince: time.Now()}
 			}
 			l.foreignSockets[s.ID].ownerSearchCount++
 			l.foreignSockets[s.ID].searchedAllProcesses = searchAllProcesses
@@ -111,14 +115,14 @@ func (l *listenerTracker) scan(
 func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
 		foreign := l.foreignSockets[s.ID]
-		if s.Port != port || foreign == nil || foreign.firstSeenAt.IsZero() ||
-			now.Sub(foreign.firstSeenAt) < forwarderSocketDelay {
+		if s.Port != port || foreign == nil || foreign.forwarderCandidateSince.IsZero() ||
+			now.Sub(foreign.forwarderCandidateSince) < forwarderSocketDelay {
 			continue
 		}
 		if pid, _ := ports.FindOwner(s); pid != 0 {
 			// ReadMark returns a name only for a process that a SlimFaas supervisor started.
 			if _, name := process.ReadMark(pid); name != "" {
-				foreign.firstSeenAt = time.Time{} // another supervised process owns it, so it is no forwarder
+				foreign.forwarderCandidateSince = time.Time{} // another supervised process owns it, so it is no forwarder
 				continue
 			}
 		}

@@ -48,6 +48,7 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	// Remove calls the callback after it has withdrawn the function from routing, and before it stops the
 	// replicas. Until they have exited, Status still lists the function beside the other one.
 	fixture.fleet.Remove([]string{fixture.functionName}, func() {
+		// Wait until the HTTP request sent above has connected to a replica of the removed function.
 		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
 			return fixture.fleet.hasConnections(fixture.fleet.removedWorkloads)
 		})

@@ -322,11 +322,11 @@ func looksLikeAppPort(err error) bool {
 
 // rememberHealthPath caches for later starts whether the function serves /health.
 func (m *monitor) rememberHealthPath(pathState string) {
-	m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) { h.HealthPathState = pathState })
+	m.fleet.opts.DiscoveryCache.update(&m.workload.fn, func(entry *discoveryEntry) { entry.HealthPathState = pathState })
 }
 
 // publishReadiness publishes that the replica is ready (err is nil), or the error that made it unready. For a
-// ready replica, it also records the port in the startup history.
+// ready replica, it also records the port in the discovery cache.
 func (m *monitor) publishReadiness(err error) {
 	m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
 		if m.port != 0 {
@@ -339,10 +339,10 @@ func (m *monitor) publishReadiness(err error) {
 		}
 	})
 	if err == nil && m.listeners != nil && m.portSelector.annotationPort == 0 && m.port != 0 {
-		m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) {
-			h.HardcodedPort = m.port
+		m.fleet.opts.DiscoveryCache.update(&m.workload.fn, func(entry *discoveryEntry) {
+			entry.HardcodedPort = m.port
 			if m.port == m.portSelector.envPort {
-				h.HardcodedPort = 0
+				entry.HardcodedPort = 0
 			}
 		})
 	}

@@ -83,7 +83,7 @@ func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilen
 	}
 	busy := func(port int) bool { _, ok := ports.FindListenerOnPort(port, sockets); return ok }
 	port := inferConflictingPort(string(output), failedSilently, fn.Command,
-		f.opts.StartupHistory.get(fn).HardcodedPort, busy)
+		f.opts.DiscoveryCache.get(fn).HardcodedPort, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
 		port = f.soleHardcodedPort()
 	}

@@ -176,7 +176,7 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 	// The function's main port is the expected one ($PORT or the annotation SlimFaas/Port), or the hardcoded
 	// one that it bound instead at an earlier start.
 	if h.defaultPathWorkedBefore && m.port != m.portSelector.expectedPort() &&
-		m.port != m.fleet.opts.StartupHistory.get(&m.workload.fn).HardcodedPort {
+		m.port != m.fleet.opts.DiscoveryCache.get(&m.workload.fn).HardcodedPort {
 		return false // the function is known to serve HTTP, so this is an auxiliary port, such as a debugger's
 	}
 	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open",
@@ -187,20 +187,20 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 		// The function chose this port itself, so the port selector should prefer it from now on.
 		m.portSelector.portAtLastStart = m.port
 	}
-	// Record in the startup history that later starts should not try /health.
+	// Record in the discovery cache that later starts should not try /health.
 	m.rememberHealthPath(healthPathAbsent)
 	return true
 }
 
 // undoNonHTTPDetection is called before the monitor switches to another port. If the current port was found
-// not to speak HTTP, it was only an auxiliary port, such as a debugger's. The function's startup history is
+// not to speak HTTP, it was only an auxiliary port, such as a debugger's. The function's discovery cache entry is
 // then corrected, so that later starts wait for the HTTP port.
 func (m *monitor) undoNonHTTPDetection() {
 	if m.health.usesDefaultPath || !m.health.protocolByPort[m.port].notHTTP {
 		return
 	}
-	m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) {
-		*h = startupRecord{HealthPathState: healthPathPresent}
+	m.fleet.opts.DiscoveryCache.update(&m.workload.fn, func(entry *discoveryEntry) {
+		*entry = discoveryEntry{HealthPathState: healthPathPresent}
 	})
 }
 

@@ -127,7 +127,7 @@ func startWithoutHealthCheck(t *testing.T, command []string, configure func(*man
 	fixture := newFixture(t, func(f *manifest.Function, o *Options) {
 		// Guessed means that no health check is configured, so /health is tried.
 		f.Command, f.Guessed = command, true
-		o.StartupHistory = LoadStartupHistory(filepath.Join(t.TempDir(), "habits.json"), o.Log)
+		o.DiscoveryCache = LoadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)
 		if configure != nil {
 			configure(f)
 		}

@@ -120,7 +120,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	m := f.newMonitor(w, r, p.StartedAt)
 	m.listeners, m.processDone = listeners, p.Done()
 	m.portSelector = portSelector{
-		envPort: port, annotationPort: w.fn.Spec.Port, portAtLastStart: f.opts.StartupHistory.get(&w.fn).HardcodedPort,
+		envPort: port, annotationPort: w.fn.Spec.Port, portAtLastStart: f.opts.DiscoveryCache.get(&w.fn).HardcodedPort,
 		healthPort:  m.health.check.Port,
 		noHTTPProbe: m.health.check.None || m.health.check.Path == "" && !m.health.usesDefaultPath,
 	}
@@ -185,7 +185,7 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 		notReadySince: startedAt,
 	}
 	if h.usesDefaultPath { // fn.Guessed means that the manifest configures no health check
-		switch f.opts.StartupHistory.get(&w.fn).HealthPathState {
+		switch f.opts.DiscoveryCache.get(&w.fn).HealthPathState {
 		case healthPathAbsent:
 			h.check, h.usesDefaultPath = tcpCheck(h.check), false
 		case healthPathPresent:

@@ -82,7 +82,7 @@ func startEdgeWithLoopConn(t *testing.T, config edgetest.Config, address string)
 
 func (e *testEdge) waitUntilIdle(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.LoadTracker.OpenCalls() == 0 })
+	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.LoadTracker.ActiveCount() == 0 })
 }
 
 // syncBuffer is a buffer that a test can read while the edge writes to it.
@@ -121,9 +121,9 @@ func TestCallsAreCountedAndLogged(t *testing.T) {
 	}
 	totalCalls, failed := f.Calls.Totals()
 	if totalCalls-callsBefore != 50 || failed != 50 || e.Loops.CompletedCalls() == loopCallsBefore ||
-		e.LoadTracker.OpenCalls() != 0 {
+		e.LoadTracker.ActiveCount() != 0 {
 		t.Errorf("%d calls, %d failed, %d in the loop, %d open",
-			totalCalls-callsBefore, failed, e.Loops.CompletedCalls()-loopCallsBefore, e.LoadTracker.OpenCalls())
+			totalCalls-callsBefore, failed, e.Loops.CompletedCalls()-loopCallsBefore, e.LoadTracker.ActiveCount())
 	}
 	n := log.countOccurrences("path=/function/app/fails status=500 bytes=4 ")
 	if n != 50 || log.countOccurrences("caller=127.0.0.2 fn=app") < 50 {

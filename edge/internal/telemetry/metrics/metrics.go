@@ -104,7 +104,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	for _, f := range functions {
 		if f.Load().ActiveWithin(gaugeRetention) {
 			counts := f.Load().Counts()
-			sendGauge(inFlightDesc, float64(counts.InFlight), f.Name())
+			sendGauge(inFlightDesc, float64(counts.SyncCalls), f.Name())
 			sendGauge(pendingDesc, float64(counts.Pending), f.Name())
 			sendGauge(streamsDesc, float64(counts.Streams), f.Name())
 			sendGauge(deliveriesDesc, float64(counts.Deliveries), f.Name())

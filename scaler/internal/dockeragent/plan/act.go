@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// earlyKillDelay is how long a container that is being stopped may take to exit once it should be running
-	// again. It is then killed, so that it can restart sooner.
+	// earlyKillDelay applies when a container's start is requested while its stop is still in progress. If it
+	// has not exited this long after the request, it is killed, so that it can restart sooner.
 	earlyKillDelay = 500 * time.Millisecond
 	// minTimeSavedByKill is how much sooner than the container engine's own kill, at the end of the stop
 	// timeout, an early kill must come to be worth sending.
@@ -108,7 +108,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 	case ctr.shouldRun && ctr.Status == Paused:
 		return Unpause, ctr.nextActionAt, true
 	case ctr.shouldRun && !ctr.isUp():
-		return Start, laterTime(ctr.nextActionAt, ctr.recreateDeadline), true
+		return Start, laterTime(ctr.nextActionAt, ctr.awaitComposeUntil), true
 	case ctr.shouldRun:
 		return 0, dueAt, false
 	case ctr.IsClone && !ctr.isUp():

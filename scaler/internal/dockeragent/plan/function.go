@@ -49,12 +49,12 @@ type Function struct {
 // trackedContainer is a container's observed state together with its desired state and history.
 type trackedContainer struct {
 	Container
-	shouldRun        bool      // the container is wanted
-	forceStop        bool      // stop it even if the function normally pauses to sleep
-	isServer         bool      // it has been ready at some time, even before a restart
-	recreateDeadline time.Time // until then, Compose may still be recreating it
-	stopCause        StopCause
-	classifiedExitAt time.Time // time of the last exit that classifyExit handled
+	shouldRun         bool      // the container is wanted
+	forceStop         bool      // stop it even if the function normally pauses to sleep
+	isServer          bool      // it has been ready at some time, even before a restart
+	awaitComposeUntil time.Time // until then, Compose may be recreating it, so it is not started
+	stopCause         StopCause
+	classifiedExitAt  time.Time // time of the last exit that classifyExit handled
 
 	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose
 	// down` may be about to remove the clone, and fails if it disappears first.
@@ -213,9 +213,9 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	}
 	ctr.Container = c
 	if c.IsBeingRecreated && !old.IsBeingRecreated {
-		ctr.recreateDeadline = now.Add(recreateTimeout)
+		ctr.awaitComposeUntil = now.Add(recreateTimeout)
 	} else if !c.IsBeingRecreated {
-		ctr.recreateDeadline = time.Time{}
+		ctr.awaitComposeUntil = time.Time{}
 	}
 	switch {
 	case isNewExit:
@@ -252,7 +252,7 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 	}
 	f.containers[c.ID] = ctr
 	if c.IsBeingRecreated {
-		ctr.recreateDeadline = now.Add(recreateTimeout)
+		ctr.awaitComposeUntil = now.Add(recreateTimeout)
 	}
 	switch {
 	case c.IsClone && f.pendingClones[c.ReplicaNumber] != nil:
@@ -449,7 +449,7 @@ func (f *Function) addReplica(now time.Time) bool {
 		if ctr.shouldRun || ctr.stopCause == CauseCompleted || f.successorOf(ctr) != nil {
 			continue
 		}
-		if now.Before(ctr.recreateDeadline) {
+		if now.Before(ctr.awaitComposeUntil) {
 			return false // Compose is about to provide a successor or restore this one
 		}
 		ctr.shouldRun, ctr.forceStop, ctr.startRequestedAt, ctr.killSent = true, false, now, false

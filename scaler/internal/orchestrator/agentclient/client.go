@@ -115,7 +115,8 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",
 			path, function, orchestrator.ErrUnreachable, err)
 	}
-	var decoded wire.LocalScaled // the resulting replica count and revision, or an error message
+	// The response holds the requested replica count (Wanted) and its revision, or an error message.
+	var decoded wire.LocalScaled
 	decodeErr := json.Unmarshal(rawBody, &decoded)
 	state := orchestrator.ScaleResult{DesiredReplicas: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {

@@ -149,7 +149,7 @@ func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	s := &runSession{
+	s := &jobWatchSession{
 		Driver:   &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured},
 		cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()},
 	}

@@ -94,7 +94,7 @@ type Driver struct {
 	pendingEvents       chan *corev1.Event
 
 	runMu          sync.Mutex
-	activeJobWatch *runSession // the watch of jobs; nil until its first listing completes
+	activeJobWatch *jobWatchSession // the watch of jobs; nil until its first listing completes
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)

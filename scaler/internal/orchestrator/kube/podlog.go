@@ -17,7 +17,7 @@ const (
 )
 
 // readOutputTail returns the last maxOutputBytes of the log of the terminated container that request names.
-func (s *runSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
+func (s *jobWatchSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
 	var tail tailBuffer
 	err := s.copyLog(ctx, &tail, request.namespace, request.podName, &corev1.PodLogOptions{
 		Container: request.container, Previous: request.isPreviousContainer, TailLines: new(int64(maxOutputLines)),

@@ -21,7 +21,7 @@ import (
 // StartRun implements orchestrator.Runner. It creates the Kubernetes Job for one run of a SlimFaas job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
 	wrapErr := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
-	if d.recordEpoch(request.Epoch) {
+	if d.recordEpochAndReportStale(request.Epoch) {
 		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	d.runMu.Lock()
@@ -52,7 +52,7 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 
 // waitForJobInCache waits briefly until the watch delivers a newly created Job. Until then the run would
 // appear to be missing, and the caller would start it again.
-func (s *runSession) waitForJobInCache(ctx context.Context, name string) {
+func (s *jobWatchSession) waitForJobInCache(ctx context.Context, name string) {
 	s.runMu.Lock()
 	if s.kubeJobs[name] != nil {
 		s.runMu.Unlock()
@@ -104,7 +104,7 @@ func isRBACDenial(message string) bool {
 // of the leading scaler.
 func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error {
 	wrapErr := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
-	if d.recordEpoch(epoch) {
+	if d.recordEpochAndReportStale(epoch) {
 		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	j, _, err := d.lookupRun(name)
@@ -159,11 +159,12 @@ func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, ta
 		return nil // no pod has been created yet
 	}
 	options := &corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(tailLines)), Follow: follow}
-	return d.copyOutput(ctx, w, name, j.Namespace, newest.Name, options)
+	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, options)
 }
 
-// copyOutput copies the log of a pod's container to w. runOrFunction is the name to use in errors.
-func (d *Driver) copyOutput(
+// copyLogAndMapErrors calls copyLog and maps its errors to those of package orchestrator. A container that
+// has not started yet counts as having an empty log. runOrFunction is the name to use in errors.
+func (d *Driver) copyLogAndMapErrors(
 	ctx context.Context, w io.Writer, runOrFunction, namespace, pod string, options *corev1.PodLogOptions,
 ) error {
 	err := d.copyLog(ctx, w, namespace, pod, options)
@@ -208,5 +209,5 @@ func (d *Driver) CopyReplicaOutput(
 		}
 	}
 	options := &corev1.PodLogOptions{Container: mainContainer, TailLines: new(int64(tailLines)), Follow: follow}
-	return d.copyOutput(ctx, w, function, pod.Namespace, pod.Name, options)
+	return d.copyLogAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, options)
 }

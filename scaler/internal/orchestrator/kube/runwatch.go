@@ -41,10 +41,10 @@ const (
 
 var _ orchestrator.Runner = (*Driver)(nil)
 
-// runSession is one list-and-watch of jobs and their runs. A SlimFaas job is defined by a CronJob or by the
-// configuration, and each run of it is a Kubernetes Job, which may make several attempts. The session lasts
-// until a watch fails.
-type runSession struct {
+// jobWatchSession is one list-and-watch of all jobs and their runs, and the cache that it fills. A SlimFaas
+// job is defined by a CronJob or by the configuration, and each run of it is a Kubernetes Job, which may make
+// several attempts. The session lasts until a watch fails.
+type jobWatchSession struct {
 	*Driver
 	sink            orchestrator.RunSink
 	startOutputRead func(outputRequest) // runs fetchOutput in the background
@@ -169,7 +169,7 @@ func (d *Driver) waitForJobPermission(ctx context.Context) bool {
 	return false
 }
 
-// watchRunsOnce runs one runSession until it fails. synced reports whether it delivered a snapshot.
+// watchRunsOnce runs one jobWatchSession until it fails. synced reports whether it delivered a snapshot.
 func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (synced bool, err error) {
 	allowed, denied, err := d.jobNamespaces(ctx)
 	switch {
@@ -183,7 +183,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	s := &runSession{
+	s := &jobWatchSession{
 		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, kubeJobs: map[string]*batchv1.Job{},
 		pods:    map[string]map[string]*corev1.Pod{},
 		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
@@ -232,7 +232,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	return true, context.Cause(ctx)
 }
 
-func (s *runSession) startInformers(
+func (s *jobWatchSession) startInformers(
 	ctx context.Context, wg *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string,
 ) (syncChecks []cache.InformerSynced, err error) {
 	for _, namespace := range namespaces {
@@ -263,7 +263,7 @@ func (s *runSession) startInformers(
 }
 
 // publishSnapshot sends the sink all jobs and runs, and starts the publishing of changes.
-func (s *runSession) publishSnapshot() {
+func (s *jobWatchSession) publishSnapshot() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	names := map[string]bool{}
@@ -287,7 +287,7 @@ func (s *runSession) publishSnapshot() {
 	s.sink.ResetRuns(jobs, runs)
 }
 
-func (s *runSession) stopPublishing() {
+func (s *jobWatchSession) stopPublishing() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	s.snapshotDelivered, s.activeJobWatch = false, nil
@@ -302,7 +302,7 @@ type jobDefinition struct {
 // lookupJob finds a job by name. A CronJob in the scaler's own namespace takes precedence, then one in the
 // alphabetically first other namespace, then the job in configuredJobs. The exception is the name
 // job.Default, for which configuredJobs takes precedence. The caller holds runMu.
-func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
+func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
 	var chosen *batchv1.CronJob
 	duplicateCount := 0
 	for _, c := range s.cronJobs {
@@ -356,7 +356,7 @@ func (d *Driver) defaultJobNamespace() string {
 
 // runState returns the state of a run, with its output if it has ended. It starts reading the output of a
 // newly ended attempt. The caller holds runMu.
-func (s *runSession) runState(name string) orchestrator.Run {
+func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
@@ -384,7 +384,7 @@ func (s *runSession) runState(name string) orchestrator.Run {
 }
 
 // publishRun sends the sink a run's current state or its deletion. The caller holds runMu.
-func (s *runSession) publishRun(name string) {
+func (s *jobWatchSession) publishRun(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
@@ -396,7 +396,7 @@ func (s *runSession) publishRun(name string) {
 }
 
 // publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
-func (s *runSession) publishJob(name string) {
+func (s *jobWatchSession) publishJob(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
@@ -407,7 +407,7 @@ func (s *runSession) publishJob(name string) {
 	}
 }
 
-func (s *runSession) putCronJob(c *batchv1.CronJob) {
+func (s *jobWatchSession) putCronJob(c *batchv1.CronJob) {
 	key := c.Namespace + "/" + c.Name
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
@@ -433,7 +433,7 @@ func (s *runSession) putCronJob(c *batchv1.CronJob) {
 	s.publishJob(c.Name)
 }
 
-func (s *runSession) removeCronJob(namespace, name string) {
+func (s *jobWatchSession) removeCronJob(namespace, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	if key := namespace + "/" + name; s.cronJobs[key] != nil {
@@ -442,7 +442,7 @@ func (s *runSession) removeCronJob(namespace, name string) {
 	}
 }
 
-func (s *runSession) putKubeJob(j *batchv1.Job) {
+func (s *jobWatchSession) putKubeJob(j *batchv1.Job) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	s.kubeJobs[j.Name] = j
@@ -453,7 +453,7 @@ func (s *runSession) putKubeJob(j *batchv1.Job) {
 	s.publishRun(j.Name)
 }
 
-func (s *runSession) removeKubeJob(_, name string) {
+func (s *jobWatchSession) removeKubeJob(_, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	delete(s.kubeJobs, name)
@@ -463,7 +463,7 @@ func (s *runSession) removeKubeJob(_, name string) {
 }
 
 // putPod adds or updates a run's pod, or removes it if deleted is true.
-func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
+func (s *jobWatchSession) putPod(pod *corev1.Pod, deleted bool) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	runName := ""
@@ -494,7 +494,7 @@ func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
 }
 
 // fetchOutput reads and caches the output of an attempt, and then publishes its run.
-func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
+func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	text, err := s.readOutputTail(timeoutCtx, request)
@@ -523,7 +523,7 @@ func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 
 // pollPodlessJobs periodically publishes why Jobs have no pod, for example a quota, a missing service account
 // or Pod Security. The reason appears only in their Events.
-func (s *runSession) pollPodlessJobs(ctx context.Context) {
+func (s *jobWatchSession) pollPodlessJobs(ctx context.Context) {
 	for notify.Sleep(ctx, podlessPollInterval) {
 		var podless []workloadRef
 		s.runMu.Lock()

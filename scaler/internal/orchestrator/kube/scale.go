@@ -22,7 +22,7 @@ const maxScaleAttempts = 5
 // the result. For a Deployment, request.Victims, the pods that the scaler would prefer to lose, are passed as
 // a hint if the scaler may patch pods. A StatefulSet always loses its highest ordinals.
 func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
-	if d.recordEpoch(request.Epoch) {
+	if d.recordEpochAndReportStale(request.Epoch) {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
 	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
@@ -32,9 +32,9 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (
 	})
 }
 
-// recordEpoch records epoch, the fencing token of the requesting leader. It returns true if the epoch is
-// stale, that is, if a higher one was seen before.
-func (d *Driver) recordEpoch(epoch uint64) bool {
+// recordEpochAndReportStale records epoch, the fencing token of the requesting leader, and reports whether it
+// is stale, that is, whether a higher one was seen before.
+func (d *Driver) recordEpochAndReportStale(epoch uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stale := epoch < d.highestEpoch
