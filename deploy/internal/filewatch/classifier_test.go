@@ -64,7 +64,7 @@ func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 		"app.log": true, "logs/app.log.1": true, "db.sqlite3-journal": true, "x.pyc": true, "catalog.json": false,
 	} {
 		if classifier.classifyAndRecordChange(name, now) != byApp {
-			t.Errorf("isAppWrite(%s): want %t", name, byApp)
+			t.Errorf("classifyAndRecordChange(%s): want %t", name, byApp)
 		}
 	}
 }

@@ -100,7 +100,7 @@ type App struct {
 	// homeNamespaceNeeded wakes recordHomeNamespace when the function table has a Kubernetes workload and no
 	// home namespace is recorded yet. Calls to functions in the home namespace are stored under the
 	// function's name alone, without the namespace.
-	homeNamespaceUnset/*→homeNamespaceNeeded*/ notify.Signal
+	homeNamespaceNeeded notify.Signal
 }
 
 // secrets holds the credentials read from the secrets directory.
@@ -116,7 +116,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceUnset: notify.NewSignal()}
+	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceNeeded: notify.NewSignal()}
 	// Leader returns the latest summary of the function table that the leading scaler has announced.
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {

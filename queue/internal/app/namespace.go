@@ -21,7 +21,7 @@ func (a *App) onTableChange(entry *table.Entry) {
 	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHomeNamespace() {
 		// Wake recordHomeNamespace. The signal means "there is a Kubernetes workload, and the home namespace
 		// is still unset".
-		a.homeNamespaceUnset.Send()
+		a.homeNamespaceNeeded.Send()
 	}
 }
 
@@ -38,7 +38,7 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 	for ; record == nil; record = a.findOldestWorkload() {
 		select {
 		// onTableChange has seen a Kubernetes workload.
-		case <-a.homeNamespaceUnset:
+		case <-a.homeNamespaceNeeded:
 		case <-ctx.Done():
 			return
 		}

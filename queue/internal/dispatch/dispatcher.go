@@ -372,7 +372,7 @@ func (d *Dispatcher) CommandForCallback(
 	if d.assigner == nil {
 		return f, false, ErrNotLeading
 	}
-	f, found = d.assigner.finishForCallback(id, function, success, time.Now())
+	f, found = d.assigner.commandForCallback(id, function, success, time.Now())
 	return f, found, nil
 }
 

@@ -243,7 +243,7 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 //
 // A callback is the request in which a function that responded with 202 later reports success or failure. It
 // may reach the queue before the edge has reported the 202.
-func (a *assigner) finishForCallback /*→commandForCallback*/ (
+func (a *assigner) commandForCallback(
 	id raftcmd.ID, function string, success bool, now time.Time,
 ) (raftcmd.Finish, bool) {
 	att := a.attempts[id]

@@ -25,7 +25,7 @@ type admissionGate struct {
 	// and whose status must therefore be queried. Usually it is a leader whose messages were rejected. If
 	// this node is its cluster's only member, it can also be a node of another cluster that requested this
 	// node's status.
-	rejectedLeader/*→nodeToQuery*/ atomic.Pointer[Member]
+	nodeToQuery atomic.Pointer[Member]
 }
 
 // HandleStatusRequest implements transport.Gate. Nodes exchange status reports in pre-vote requests for term
@@ -108,7 +108,7 @@ func (g *admissionGate) diskHealth() admission.DiskHealth {
 // status.
 func (g *admissionGate) recordRejectedLeader(req *raft.AppendEntriesRequest) {
 	address, _, _ := decodeAddress(raft.ServerAddress(req.Addr))
-	g.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: address})
+	g.nodeToQuery.Store(&Member{Name: string(req.ID), RaftAddress: address})
 	g.node.peers.recheckMembership.Send()
 }
 

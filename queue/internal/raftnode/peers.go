@@ -192,7 +192,7 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 				// leader sends it no Raft messages that would reveal this. So record the peer as if the gate
 				// (the filter for Raft messages) had rejected it as a leader, which makes queryRejectedLeader
 				// ask the peer whether this node belongs to its cluster.
-				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: peerStatus.Address})
+				p.node.gate.nodeToQuery.Store(&Member{Name: string(req.ID), RaftAddress: peerStatus.Address})
 				p.recheckMembership.Send()
 			}
 			// Tell the requester which term and commit index it had reported before its last restart, so that
@@ -271,7 +271,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 // queryRejectedLeader asks a leader whose messages this node rejects for its cluster ID and for this node's
 // role in that cluster. It returns true if the request failed and should be retried.
 func (p *peers) queryRejectedLeader() (retry bool) {
-	leader := p.node.gate.rejectedLeader.Load()
+	leader := p.node.gate.nodeToQuery.Load()
 	if leader == nil {
 		return false
 	}
@@ -286,7 +286,7 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 		p.node.log.Debug("status request to the leader failed", "peer", leader.Name, "err", err)
 		return true
 	}
-	p.node.gate.rejectedLeader.CompareAndSwap(leader, nil) // until the next rejected message
+	p.node.gate.nodeToQuery.CompareAndSwap(leader, nil) // until the next rejected message
 	var nextState admission.State
 	p.withAdmission(func(adm *admission.Node) {
 		nextState, err = adm.HandleLeaderStatus(leader.Name, ownStatus, peerStatus)

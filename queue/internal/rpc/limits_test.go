@@ -30,12 +30,12 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 			addedByFunction: map[string]fsm.Usage{},
 		}
 		checker.quota = checker.computeQuota(freeBytes - usedBytes)
-		fitsEveryLimit := checker.batchFitsAllLimits([]raftcmd.Command{c})
+		batchFitsAllLimits := checker.batchFitsAllLimits([]raftcmd.Command{c})
 		// detail explains a refusal, and is empty if the call is admitted.
 		reason, detail = checker.admitCommand(c)
 		if detail != "" {
-			if fitsEveryLimit {
-				t.Errorf("%d bytes of %s passed fitsEveryLimit but were refused", size, function)
+			if batchFitsAllLimits {
+				t.Errorf("%d bytes of %s passed batchFitsAllLimits but were refused", size, function)
 			}
 			return reason, detail
 		}
