@@ -16,12 +16,13 @@ build-race: bin/race/detector ## the programs with the race detector, in bin/rac
 # Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests run on their
 # own, because their elections are sensitive to load.
 unit_flags := -trimpath -ldflags="-s -w" -timeout 5m -parallel 6
-sequential = $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.Sequential' $(addprefix ./,$(MODULES)))))
+race_skipping_packages = \
+  $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.SkipUnderRace' $(addprefix ./,$(MODULES)))))
 unit: bin/race/detector ## the tests of the packages, with the race detector where goroutines meet
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
 	@$(race_env) go test $(race) $(unit_flags) ./queue/...
 	@$(race_env) go test $(race) $(unit_flags) -p 3 ./edge/... ./scaler/... ./deploy/... ./shared/...
-	@$(if $(race),CGO_ENABLED=0 go test $(unit_flags) $(sequential))
+	@$(if $(race),CGO_ENABLED=0 go test $(unit_flags) $(race_skipping_packages))
 
 .PHONY: integration integration-short integration-long
 # The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in

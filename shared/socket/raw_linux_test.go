@@ -9,10 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Race builds replace the raw system calls with ordinary ones. Because this test calls testkit.Sequential, `make unit`
+// Race builds replace the raw system calls with ordinary ones. Because this test calls testkit.SkipUnderRace, `make unit`
 // runs all tests of the package again without the race detector, and so with the raw calls.
 func TestRawSyscallsReturnCountsAndErrors(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

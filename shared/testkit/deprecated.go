@@ -61,3 +61,11 @@ func (p *Proxy) Cut() {
 func (p *Proxy) Set(f Faults) {
 	p.SetFaults(f)
 }
+
+// Sequential skips a test under the race detector. It is the former name of SkipUnderRace.
+//
+// Deprecated: Use SkipUnderRace.
+func Sequential(t testing.TB) {
+	t.Helper()
+	SkipUnderRace(t)
+}

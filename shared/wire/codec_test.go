@@ -78,7 +78,7 @@ func randomAccept(r *rand.Rand) *Accept {
 }
 
 func TestCodecMatchesLibraryOnRandomBatches(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

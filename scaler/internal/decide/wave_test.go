@@ -11,7 +11,7 @@ import (
 // A function is called for the first half of each period and idle for the second, for ten minutes. Periods
 // range from 1 s to 120 s.
 func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	const idleTimeout, testDuration, step = 10 * time.Second, 10 * time.Minute, 250 * time.Millisecond
 	for seconds := range 120 {

@@ -22,6 +22,8 @@ func (g *GuardedTransport) AppendEntriesPipeline(
 	return newGuardedPipeline(g, id, p), nil
 }
 
+// guardedPipeline is an AppendEntries pipeline to one follower that closes itself at the first rejected request.
+//
 // The Raft library's own pipeline stays open after a rejection (hashicorp/raft #612). The goroutine that
 // reads the responses exits, and a later request blocks forever waiting for it. Heartbeats continue, so the
 // follower starts no election, but it never receives another entry.

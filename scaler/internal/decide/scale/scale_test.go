@@ -408,7 +408,7 @@ var randomHistoryCount = 20_000
 
 // TestRandomHistoriesMatchReferenceHPA compares our limits with a naive implementation of the HPA's rules.
 func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	direction := func() function.ScaleDirection {
