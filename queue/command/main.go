@@ -53,7 +53,7 @@ func Main() {
 // subcommands returns rejoin and the operator subcommands by name.
 func subcommands() map[string]func(context.Context, []string, program.Terminal) error {
 	byName := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": runRejoin}
-	for _, name := range operate.Names() {
+	for _, name := range operate.CommandNames() {
 		byName[name] = func(ctx context.Context, args []string, t program.Terminal) error {
 			return runOperatorCommand(ctx, append([]string{name}, args...), t)
 		}

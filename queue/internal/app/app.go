@@ -194,7 +194,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
-		Name: c.Name, Node: adapter, Cluster: adapter, Peers: a.clusterClient, NotLeader: service.NotLeader,
+		Name: c.Name, Node: adapter, Cluster: adapter, PeerClient: a.clusterClient, NotLeader: service.NotLeader,
 		Version: obs.Version, Log: a.log,
 	})
 	a.functionTable.OnChange(a.onTableChange)
@@ -206,7 +206,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(a.recordHomeNamespace)
 	a.node.OnLeading(service.RunDataSweeper)
 	a.functionTable.OnChange(service.OnFunctionChanged)
-	a.node.OnChange(service.NotifyWorkerWatchers)
+	a.node.OnChange(service.NotifyWorkerChanges)
 	a.node.OnLeading(service.ManageWorkersAsLeader)
 	a.rpcServer = service
 
@@ -336,15 +336,15 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	cancel()
 	// End the long-lived streams of edges and scalers, which would keep the API server from stopping.
-	a.dispatcher.Drain()
-	a.rpcServer.Drain()
+	a.dispatcher.CloseEdgeStreams()
+	a.rpcServer.BeginEndingWorkerWatches()
 	servingErr := apiTasks.stop()
 	if servingErr != nil {
 		a.log.Warn("draining the API failed", "err", servingErr)
 	}
 	a.busClient.Close()
 	// Ask the bus clients to reconnect to other nodes, and then stop the bus server.
-	a.busServer.LameDuck()
+	a.busServer.ShutDownGracefully()
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftStopTimeout)
 	defer cancel()
 	nodeErr := a.node.Stop(stopCtx)

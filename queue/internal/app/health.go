@@ -30,7 +30,7 @@ func (a *App) checkReady() error {
 		return errors.New("stopping")
 	}
 	var errs []error
-	if err := a.busServer.Ready(); err != nil {
+	if err := a.busServer.CheckReady(); err != nil {
 		errs = append(errs, err)
 	}
 	// Non-voting members count as members too.

@@ -39,7 +39,7 @@ func (n nodeAdapter) Membership() rpc.Membership {
 
 // ChangeMembership adds, promotes or removes one member. change.Version identifies the membership that the
 // caller last saw. If the membership has changed since, the result is rpc.ErrMembershipChanged.
-func (n nodeAdapter) ChangeMembership(ctx context.Context, change rpc.Change) error {
+func (n nodeAdapter) ChangeMembership(ctx context.Context, change rpc.MembershipChange) error {
 	var err error
 	switch change.Kind {
 	case rpc.AddNonvoter:

@@ -121,7 +121,7 @@ func (c *cluster) expectVoters(want ...string) {
 }
 
 func exitCode(err error) int {
-	var f operate.Failure
+	var f operate.ExitError
 	switch {
 	case err == nil:
 		return 0
@@ -225,7 +225,8 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.waitForEqualState("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	// Each node's bus server connects to those of the other four.
 	c.eventually("a mesh of five", func() bool {
-		return len(c.nodeByName("queue-0").busServer.Peers()) == 4 && len(c.nodeByName("queue-4").busServer.Peers()) == 4
+		return len(c.nodeByName("queue-0").busServer.ConnectedPeerNames()) == 4 &&
+			len(c.nodeByName("queue-4").busServer.ConnectedPeerNames()) == 4
 	})
 	// The output gives four nodes the role "voter" and one the role "leader". The summary line has a second
 	// "leader".
@@ -522,7 +523,7 @@ func TestCommandsPrintHelpAndRejectInvalidArguments(t *testing.T) {
 		if err != nil || !strings.HasPrefix(out, "queue "+name) || !strings.Contains(out, "Exit status") {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
-		if !slices.Contains(operate.Names(), name) || !strings.Contains(operate.Usage(), "queue "+name) {
+		if !slices.Contains(operate.CommandNames(), name) || !strings.Contains(operate.Usage(), "queue "+name) {
 			t.Errorf("%s is not listed", name)
 		}
 		if _, err := c.runCommand(name, "--nonsense"); exitCode(err) != operate.ExitUsage {

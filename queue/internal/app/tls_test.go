@@ -45,7 +45,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	leader := c.waitForLeader()
 	for _, node := range c.nodes {
 		// A route is a connection between the message bus servers of two nodes.
-		c.eventually("routes to both others", func() bool { return len(node.busServer.Peers()) == 2 })
+		c.eventually("routes to both others", func() bool { return len(node.busServer.ConnectedPeerNames()) == 2 })
 	}
 	edgeDir := t.TempDir()
 	writeCertificate(t, ca, edgeDir, "edge")
@@ -139,7 +139,7 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	c.mustRunCommand("add", "queue-1", "queue-2")
 	c.expectVoters("queue-0", "queue-1", "queue-2")
 	for _, node := range c.nodes { // although queue-0 and queue-1 are not configured with queue-2
-		c.eventually("routes to both others", func() bool { return len(node.busServer.Peers()) == 2 })
+		c.eventually("routes to both others", func() bool { return len(node.busServer.ConnectedPeerNames()) == 2 })
 	}
 	c.mustRunCommand("transfer", "--to", "queue-2")
 	edgeDir := t.TempDir()

@@ -40,7 +40,7 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	t.Helper()
 	// The SETS table holds plain values. The last argument is the read barrier, which has nothing to wait for
 	// without Raft.
-	write, refusal, err := s.Prepare(&wire.DataRequest{
+	write, refusal, err := s.PrepareWrite(&wire.DataRequest{
 		Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(id), Body: make([]byte, size),
 	}, func() error { return nil })
 	if err != nil {

@@ -25,10 +25,12 @@ type PreparedWrite struct {
 	contentBytes, storeCapacityBytes uint64
 }
 
-// Prepare validates a write. It returns either the PreparedWrite or the response that refuses it. readBarrier
+// PrepareWrite validates a write. It returns either the PreparedWrite or the response that refuses it. readBarrier
 // is the only source of errors. Like Node.ReadBarrier, it must wait until the local state is up to date, and
 // fail on a follower.
-func (s *Service) Prepare(req *wire.DataRequest, readBarrier func() error) (*PreparedWrite, *wire.DataResponse, error) {
+func (s *Service) PrepareWrite(
+	req *wire.DataRequest, readBarrier func() error,
+) (*PreparedWrite, *wire.DataResponse, error) {
 	r := s.newRequest(req)
 	w, err := r.prepareWrite(readBarrier)
 	if err != nil {

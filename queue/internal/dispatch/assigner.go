@@ -423,7 +423,7 @@ func (a *assigner) setDeadline(att *attempt, now time.Time) {
 // compactDeadlines removes obsolete entries from the heap. They accumulate because most attempts end long
 // before their deadline.
 func (a *assigner) compactDeadlines() {
-	a.deadlines.Drain()
+	a.deadlines.TakeAll()
 	for _, att := range a.attempts {
 		a.deadlines.Push(attemptDeadline{att.deadline, att})
 	}

@@ -20,7 +20,9 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	const now = 1_000_000
 	defaultSpec := function.Default()
 	customDelaysSpec, customStatusesSpec := function.Default(), function.Default()
-	customDelaysSpec.Configuration.DefaultAsync.OwnTimeouts = true // the function configures its own TimeoutRetries
+	// Mark the delays between retries (the TimeoutRetries setting) as set by the user. A 503 is then an
+	// ordinary failure that is retried after those delays, and not a busy response.
+	customDelaysSpec.Configuration.DefaultAsync.OwnTimeouts = true
 	customStatusesSpec.Configuration.DefaultAsync.HttpStatusRetries = []int{429, 500}
 	for name, tc := range map[string]struct {
 		spec   *function.Specification
@@ -30,7 +32,9 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 		// attempts counts the attempts, including the current one; the default specification allows 4.
 		attempts uint32
 		outcome  raftcmd.Outcome
-		maxWait  time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
+		// retryDelay is the expected time until the next attempt. If the call is postponed, jitter may
+		// shorten it by up to a quarter.
+		retryDelay time.Duration
 	}{
 		"408":                           {&defaultSpec, 408, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 		"423":                           {&defaultSpec, 423, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
@@ -59,17 +63,18 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 			busyDuration: tc.busyDuration,
 		}
 		f := decideOutcome(now, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status})
-		wait := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
+		gotDelay := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
 		if tc.outcome == raftcmd.OutcomeDead {
-			wait = 0
+			gotDelay = 0
 		}
-		minWait := tc.maxWait
+		minDelay := tc.retryDelay
 		if tc.outcome == raftcmd.OutcomePostponed {
-			minWait = tc.maxWait * 3 / 4
+			minDelay = tc.retryDelay * 3 / 4
 		}
-		if f.Outcome != tc.outcome || wait > tc.maxWait || wait < minWait-time.Millisecond || f.Status != tc.status ||
+		if f.Outcome != tc.outcome || gotDelay > tc.retryDelay || gotDelay < minDelay-time.Millisecond ||
+			f.Status != tc.status ||
 			f.Error == "" {
-			t.Errorf("%s: %+v, after %s", name, f, wait)
+			t.Errorf("%s: %+v, after %s", name, f, gotDelay)
 		}
 	}
 }

@@ -8,11 +8,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// reserveSlot reserves a concurrency slot for a call that is being submitted, so that the submitting edge can
-// be granted the first attempt directly, in the response to the submission. It returns nil if the call cannot
-// start immediately. An edge is a proxy node: it submits calls and sends them to replicas. sessionID
-// identifies its session with the queue.
-func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64, now time.Time) *pendingGrant {
+// tryReserveDirectGrant prepares to grant the first attempt of a call that is being submitted directly to the
+// submitting edge, in the response. It picks a replica, takes a concurrency slot and a unit of the edge's
+// capacity, and registers them in pendingGrants. The caller proposes the returned grant together with the
+// call. The result is nil if the call cannot start immediately.
+//
+// An edge is a proxy node: it submits calls and sends them to replicas. sessionID identifies its session with
+// the queue.
+func (a *assigner) tryReserveDirectGrant(
+	id raftcmd.ID, function string, sessionID uint64, now time.Time,
+) *pendingGrant {
 	edge := a.sessions[sessionID]
 	// The function table (the list of deployed functions) must have been received, and no function may have a
 	// queued call that could start first. The edge must be connected and have capacity for another attempt;

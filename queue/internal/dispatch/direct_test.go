@@ -23,7 +23,7 @@ func (fx *fixture) acceptWithDirectGrant(
 	fx.lastCallID++
 	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
 	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
-	reserved = fx.assigner.reserveSlot(id, name, s.ID, fx.now)
+	reserved = fx.assigner.tryReserveDirectGrant(id, name, s.ID, fx.now)
 	if reserved != nil {
 		commands = append(commands, (&Reservation{fx.assigner, reserved}).GrantCommand())
 	}
@@ -61,7 +61,7 @@ const (
 func (fx *fixture) acceptWithDirectGrantAndFault(name string, s *session, fault proposalFault) *attempt {
 	fx.lastCallID++
 	id := raftcmd.ID{15: byte(fx.lastCallID), 14: byte(fx.lastCallID >> 8)}
-	reservation := fx.assigner.reserveSlot(id, name, s.ID, fx.now)
+	reservation := fx.assigner.tryReserveDirectGrant(id, name, s.ID, fx.now)
 	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	if reservation == nil {
 		fx.commit(commands...)
@@ -157,7 +157,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		fx := newFixture(t)
 		fx.setFunction("f", 1, 1, "f-0")
 		edge := fx.connectEdge("edge-0", 1)
-		reservation := fx.assigner.reserveSlot(raftcmd.ID{1}, "f", edge.ID, fx.now)
+		reservation := fx.assigner.tryReserveDirectGrant(raftcmd.ID{1}, "f", edge.ID, fx.now)
 		fx.completeReservation(reservation, nil)
 		if fx.assigner.queues["f"].usedSlots != 0 || edge.load != 0 {
 			t.Error("the slot was leaked")
@@ -168,7 +168,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		fx.setFunction("f", 1, 1, "f-0")
 		edge := fx.connectEdge("edge-0", 1)
 		id := raftcmd.ID{1}
-		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
+		reservation := fx.assigner.tryReserveDirectGrant(id, "f", edge.ID, fx.now)
 		grant := (&Reservation{fx.assigner, reservation}).GrantCommand()
 		fx.commit(raftcmd.EndSession{Session: edge.ID})
 		results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
@@ -186,7 +186,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		fx.setFunction("f", 1, 1, "f-0")
 		edge, otherEdge := fx.connectEdge("edge-0", 1), fx.connectEdge("edge-1", 1)
 		id := raftcmd.ID{1}
-		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
+		reservation := fx.assigner.tryReserveDirectGrant(id, "f", edge.ID, fx.now)
 		fx.assigner.closeStream(edge)
 		results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).GrantCommand())
 		if g := fx.completeReservation(reservation, &results[1]); g != nil {
@@ -202,7 +202,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		fx.setFunction("f", 1, 1, "f-0")
 		edge := fx.connectEdge("edge-0", 1)
 		id := raftcmd.ID{1}
-		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
+		reservation := fx.assigner.tryReserveDirectGrant(id, "f", edge.ID, fx.now)
 		grant := (&Reservation{fx.assigner, reservation}).GrantCommand()
 		fx.completeReservation(reservation, nil)
 		fx.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
@@ -257,12 +257,12 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	fx.setFunction("f", 2, 2, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
 	id := fx.acceptCall("f") // first submitted without a reservation, then again with one
-	// reserveSlot refuses while any call is waiting for a grant, so hide the queued call from it for a
+	// tryReserveDirectGrant refuses while any call is waiting for a grant, so hide the queued call from it for a
 	// moment.
 	fx.assigner.runnableQueues = nil
 	fx.assigner.queues["f"].isRunnable = false
 	fx.assigner.queues["f"].dueCalls.Pop()
-	reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
+	reservation := fx.assigner.tryReserveDirectGrant(id, "f", edge.ID, fx.now)
 	fx.assigner.queues["f"].dueCalls.Push(queuedCall{fx.getCall(id).Seq, id})
 	results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).GrantCommand())
 	if !results[0].IsDuplicate || fx.completeReservation(reservation, &results[1]) == nil {

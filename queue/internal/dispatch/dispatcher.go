@@ -463,8 +463,8 @@ func (d *Dispatcher) usePublicNames(demands []*wire.FunctionDemand) {
 	}
 }
 
-// Drain closes the streams of all edges and rejects new ones. It is called when the node shuts down.
-func (d *Dispatcher) Drain() {
+// CloseEdgeStreams closes the streams of all edges and rejects new ones. It is called when the node shuts down.
+func (d *Dispatcher) CloseEdgeStreams() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.draining = true

@@ -48,7 +48,7 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 
 // compactExpiries removes finished calls from the heap of expiries.
 func (a *assigner) compactExpiries() {
-	for _, entry := range a.callExpiries.Drain() {
+	for _, entry := range a.callExpiries.TakeAll() {
 		if a.isExpiryTracked(entry.id) {
 			a.callExpiries.Push(entry)
 		}

@@ -146,12 +146,12 @@ func (q *functionQueue) purgeCancelled() {
 	if len(q.cancelledSeqs) == 0 {
 		return
 	}
-	for _, call := range q.dueCalls.Drain() {
+	for _, call := range q.dueCalls.TakeAll() {
 		if !q.consumeCancelled(call.seq) {
 			q.dueCalls.Push(call)
 		}
 	}
-	for _, call := range q.delayedCalls.Drain() {
+	for _, call := range q.delayedCalls.TakeAll() {
 		if !q.consumeCancelled(call.seq) {
 			q.delayedCalls.Push(call)
 		}

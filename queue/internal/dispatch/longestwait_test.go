@@ -13,7 +13,8 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	fx := newFixture(t)
 	// The function has concurrency limits of 10 but no replica, so its calls stay queued.
 	fx.setFunction("asleep", 10, 10)
-	// longestWaits returns, by function name, the longest time for which a queued call has been due.
+	// checkWaits compares want with the assigner's longest waits: by function name, the longest time for
+	// which a queued call has been due.
 	checkWaits := func(scenario string, want map[string]time.Duration) {
 		t.Helper()
 		if got := fx.assigner.longestWaits(fx.machine, fx.now); !maps.Equal(got, want) {

@@ -57,7 +57,7 @@ func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 			slices.SortFunc(pauses, func(a, b hold.Pause) int { return cmp.Compare(a.Start, b.Start) })
 		}
 	}
-	return p.byFunction[naming.Qualified(function)]
+	return p.byFunction[naming.WithDotSeparator(function)]
 }
 
 // extendExpiry returns a call's expiry, postponed by the time for which its function was paused. It returns 0

@@ -17,9 +17,7 @@ import (
 // proposed grant (the Raft command that starts an attempt), every call that is not running is in its
 // function's queue, and all calls eventually finish.
 func TestRandomEventsPreserveInvariants(t *testing.T) {
-	// Despite its name, Sequential does not conflict with t.Parallel. It skips the test under the race
-	// detector, because the test is CPU-heavy and has only one goroutine.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	for seed := range uint64(60) {
 		random := rand.New(rand.NewPCG(seed, 1))

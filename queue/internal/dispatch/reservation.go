@@ -20,16 +20,16 @@ type Reservation struct {
 	*pendingGrant
 }
 
-// Reserve reserves a slot for a call that can start immediately: no other call of its function is ready to
-// start, no other function is waiting for an edge, and both a replica and the edge with the given session
-// have capacity. Otherwise it returns nil.
-func (d *Dispatcher) Reserve(id raftcmd.ID, function string, sessionID uint64) *Reservation {
+// TryReserveDirectGrant reserves a slot for a call that can start immediately: no other call of its function
+// is ready to start, no other function is waiting for an edge, and both a replica and the edge with the given
+// session have capacity. Otherwise it returns nil.
+func (d *Dispatcher) TryReserveDirectGrant(id raftcmd.ID, function string, sessionID uint64) *Reservation {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil || d.draining {
 		return nil
 	}
-	pending := d.assigner.reserveSlot(id, function, sessionID, time.Now())
+	pending := d.assigner.tryReserveDirectGrant(id, function, sessionID, time.Now())
 	if pending == nil {
 		return nil
 	}

@@ -13,8 +13,7 @@ import (
 // order and removed in random order. The backlog must find exactly the calls that a plain map holds after the
 // same operations, and must release its memory when it is drained.
 func TestBacklogMatchesMapModel(t *testing.T) {
-	// Sequential skips this CPU-heavy test under the race detector. It is unrelated to t.Parallel.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	b := backlog{positionByID: newIDTable()}

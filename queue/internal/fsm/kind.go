@@ -135,9 +135,9 @@ func (e *Entry) PutPayload(payload []byte) (seq uint64) {
 // DeletePayload removes a payload by the sequence number from PutPayload.
 func (e *Entry) DeletePayload(seq uint64) { e.applier.deleteRecord(BucketPayload, numberKey(seq)) }
 
-// Accept enqueues an async call as if c had been proposed separately, but atomically with the rest of the
+// AcceptCall enqueues an async call as if c had been proposed separately, but atomically with the rest of the
 // entry.
-func (e *Entry) Accept(c raftcmd.Accept) Result { return e.applier.acceptCall(c) }
+func (e *Entry) AcceptCall(c raftcmd.Accept) Result { return e.applier.acceptCall(c) }
 
 // ClaimKey claims the idempotency key of c without enqueuing a call. It returns nil if the key is now stored
 // and refers to c.ID. Otherwise the result reports a duplicate, a conflict, or that the key limit is reached.

@@ -28,8 +28,7 @@ import (
 //   - a machine loaded from the store behaves like the one that kept running;
 //   - applying commands one per entry gives the same result as batching them.
 func TestRandomCommandsPreserveInvariants(t *testing.T) {
-	// Sequential only skips the test under the race detector. It does not conflict with t.Parallel.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	for seed := range uint64(20) {
 		entryCount := 600 // the checks get slower as the state grows, so only a few seeds run long
@@ -100,7 +99,7 @@ func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 // but only after randomly chosen entries. With SLIMFAAS_FULL=1 it runs a million commands for each of a
 // hundred seeds.
 func TestAMillionRandomCommands(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	seeds, commands, entriesPerCheck := uint64(2), 10_000, 100
 	if os.Getenv("SLIMFAAS_FULL") != "" {

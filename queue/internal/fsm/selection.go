@@ -23,10 +23,10 @@ func (s Selection) matches(seq uint64, state State) bool {
 // LastSeq returns the most recently allocated sequence number.
 func (m *Machine) LastSeq() uint64 { return m.lastSeq }
 
-// Select returns the first limit calls that match s, in order of acceptance. It is meant for operator
+// SelectCalls returns the first limit calls that match s, in order of acceptance. It is meant for operator
 // queries: it scans every unfinished call, which takes about 100 ms when a million calls are scheduled for
 // later.
-func (m *Machine) Select(s Selection, limit int) []Call {
+func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	var fn *function
 	if s.Function != "" {
 		fn = m.functions[s.Function]

@@ -66,7 +66,7 @@ func (r request) getHistory(ctx context.Context) (any, error) {
 	var steps []statsfsm.Sums
 	var dataStartUnixMs int64
 	query, err := r.readStats(ctx, statsfsm.Hour, func(s *statsfsm.State, query statsQuery) {
-		steps, dataStartUnixMs = s.Steps(query.function, query.timeRange, query.nowUnixMs)
+		steps, dataStartUnixMs = s.SumsPerStep(query.function, query.timeRange, query.nowUnixMs)
 	})
 	if err != nil {
 		return nil, err

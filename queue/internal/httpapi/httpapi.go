@@ -114,7 +114,7 @@ func badRequest(detail string) error {
 // Serve handles one forwarded request and returns the HTTP response.
 func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskResponse, error) {
 	w := NewRecorder()
-	value, err := dispatch(ctx, q, req)
+	value, err := routeRequest(ctx, q, req)
 	if err == nil {
 		w.header.Set("Content-Type", "application/json; charset=utf-8")
 		w.WriteHeader(http.StatusOK)
@@ -134,8 +134,8 @@ func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskRespons
 	return w.Response, nil
 }
 
-// dispatch looks up the request in the route table and returns the result of its handler.
-func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
+// routeRequest looks up the request in the route table and returns the result of its handler.
+func routeRequest(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
 	path := string(req.GetRoute())
 	handle := routes[req.GetMethod()+" "+path].handle
 	query, err := url.ParseQuery(string(req.GetQuery()))

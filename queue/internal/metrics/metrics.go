@@ -59,8 +59,8 @@ type Sources struct {
 	RaftLog interface{ LogStats() raftnode.LogStats }
 	// BusServer is this node's embedded server for the message bus (NATS).
 	BusServer interface {
-		// Peers returns the names of the other nodes to which this node's bus server is connected.
-		Peers() []string
+		// ConnectedPeerNames returns the names of the other nodes to which this node's bus server is connected.
+		ConnectedPeerNames() []string
 		ClientCount() int
 		SlowConsumerCount() int64
 	}
@@ -303,7 +303,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(writeStallSeconds, c.sources.Node.WriteStallDuration().Seconds())
 	voting, _ := c.sources.Node.VotingStatus()
 	gauge(takesPartInElections, boolToFloat(voting))
-	gauge(busPeers, float64(len(c.sources.BusServer.Peers())))
+	gauge(busPeers, float64(len(c.sources.BusServer.ConnectedPeerNames())))
 	gauge(busClients, float64(c.sources.BusServer.ClientCount()))
 	counter(busSlowConsumers, uint64(max(0, c.sources.BusServer.SlowConsumerCount())))
 	counter(busOverruns, c.sources.BusClient.Overruns())

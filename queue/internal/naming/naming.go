@@ -44,8 +44,9 @@ func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.Se
 	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeMarkerTTL).UnixMilli()}
 }
 
-// Qualified returns a stored name with its namespace, if it has one, in the usual form name.namespace.
-func Qualified(storedName string) string {
+// WithDotSeparator rewrites a stored name such as "api@shop" in the usual form "api.shop". It returns any
+// other name unchanged.
+func WithDotSeparator(storedName string) string {
 	return strings.Replace(storedName, namespaceSeparator, ".", 1)
 }
 

@@ -23,9 +23,9 @@ const (
 // Roles lists all roles in a fixed order.
 var Roles = []Role{RoleEdge, RoleQueue, RoleScaler}
 
-// Inbox returns the wildcard subject on which the role receives replies. It must match the inbox prefix that
+// InboxSubject returns the wildcard subject on which the role receives replies. It must match the inbox prefix that
 // the clients in package shared/nc set.
-func (r Role) Inbox() string { return "_INBOX." + string(r) + ".>" }
+func (r Role) InboxSubject() string { return "_INBOX." + string(r) + ".>" }
 
 // subjectRule lists the roles that may publish and subscribe to a subject.
 type subjectRule struct {
@@ -38,7 +38,7 @@ type subjectRule struct {
 // subject, its publishers and its subscribers. Package wire documents the subjects.
 //
 // Some subjects carry requests. A reply goes to the requesting client's inbox, a subject with a random name
-// under its role's Inbox. The name is not known in advance, so a replying role may publish to all inboxes of
+// under its role's InboxSubject. The name is not known in advance, so a replying role may publish to all inboxes of
 // the requesting role.
 var subjectRules = []subjectRule{
 	{wire.SubjectWake, []Role{RoleEdge}, []Role{RoleScaler}},
@@ -58,10 +58,10 @@ var subjectRules = []subjectRule{
 	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // * is the receiving edge process's ID
 
 	// Replies to SubjectExplain, SubjectEventShare and SubjectAttempts.
-	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
+	{RoleEdge.InboxSubject(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
 	// Replies to SubjectDigestRequest.
-	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}},
-	{RoleQueue.Inbox(), nil, []Role{RoleQueue}}, // no publishers: the queue sends no requests, so nobody replies
+	{RoleScaler.InboxSubject(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}},
+	{RoleQueue.InboxSubject(), nil, []Role{RoleQueue}}, // no publishers: the queue sends no requests, so nobody replies
 }
 
 // permissionsFor derives the permissions of a role from subjectRules.

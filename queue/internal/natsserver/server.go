@@ -182,17 +182,17 @@ func splitAddress(address string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// Ready returns an error if the server does not accept clients.
-func (s *Server) Ready() error {
+// CheckReady returns an error if the server does not accept clients.
+func (s *Server) CheckReady() error {
 	if !s.nats.Running() || !s.nats.ReadyForConnections(time.Millisecond) {
 		return errors.New("bus: not accepting clients")
 	}
 	return nil
 }
 
-// Peers returns the sorted names of the other nodes that have an open route. A node with several connections
-// is listed once.
-func (s *Server) Peers() []string {
+// ConnectedPeerNames returns the sorted names of the other nodes that have an open route. A node with several
+// connections is listed once.
+func (s *Server) ConnectedPeerNames() []string {
 	routes, err := s.nats.Routez(nil)
 	if err != nil {
 		return nil
@@ -224,14 +224,14 @@ func (s *Server) URL() string {
 	return "nats://" + net.JoinHostPort(host, strconv.Itoa(a.Port))
 }
 
-// LameDuck shuts the server down gracefully. It rejects new clients, asks connected ones to move to another
+// ShutDownGracefully shuts the server down gracefully. It rejects new clients, asks connected ones to move to another
 // node, and then disconnects those that remain. It takes less than a second.
-func (s *Server) LameDuck() {
+func (s *Server) ShutDownGracefully() {
 	s.nats.LameDuckShutdown()
 	s.nats.WaitForShutdown()
 }
 
-// Stop shuts the server down immediately. It does nothing after LameDuck.
+// Stop shuts the server down immediately. It does nothing after ShutDownGracefully.
 func (s *Server) Stop() {
 	s.nats.Shutdown()
 	s.nats.WaitForShutdown()

@@ -82,7 +82,7 @@ func startCluster(t *testing.T, keys keyring) []*Server {
 		}))
 	}
 	for _, s := range servers {
-		testkit.Eventually(t, 10*time.Second, "two peers", func() bool { return len(s.Peers()) == 2 })
+		testkit.Eventually(t, 10*time.Second, "two peers", func() bool { return len(s.ConnectedPeerNames()) == 2 })
 	}
 	return servers
 }
@@ -233,7 +233,7 @@ func TestNodeWithWrongPasswordCannotJoin(t *testing.T) {
 	if _, err := sub.NextMsg(300 * time.Millisecond); !errors.Is(err, nats.ErrTimeout) {
 		t.Fatalf("a node with the wrong password received a message: %v", err)
 	}
-	if n := len(servers[0].Peers()); n != 2 {
+	if n := len(servers[0].ConnectedPeerNames()); n != 2 {
 		t.Fatalf("%d peers", n)
 	}
 }
@@ -259,7 +259,7 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 			reconnectedTo <- c.ConnectedServerName()
 		}))
 	start := time.Now()
-	servers[0].LameDuck()
+	servers[0].ShutDownGracefully()
 	if elapsed := time.Since(start); elapsed > 3*time.Second {
 		t.Errorf("lame duck took %s", elapsed)
 	}
@@ -271,7 +271,7 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 	case <-time.After(5 * time.Second):
 		t.Fatalf("client did not move; status %s", c.Status())
 	}
-	if servers[0].Ready() == nil {
+	if servers[0].CheckReady() == nil {
 		t.Error("a stopped server reports that it is ready")
 	}
 }

@@ -83,13 +83,15 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	third := startNode(4, "queue-2", issueCertificate(t, ca, "queue-2"))
 	waitForPeers := func(s *Server, peers ...string) {
 		t.Helper()
-		testkit.Eventually(t, 10*time.Second, strings.Join(peers, " "), func() bool { return slices.Equal(s.Peers(), peers) })
+		testkit.Eventually(t, 10*time.Second, strings.Join(peers, " "), func() bool {
+			return slices.Equal(s.ConnectedPeerNames(), peers)
+		})
 	}
 	waitForPeers(first, "queue-1", "queue-2")
 	waitForPeers(second, "queue-0", "queue-2")
 	waitForPeers(third, "queue-0", "queue-1")
 	for _, s := range []*Server{nonMember, nodeOfOtherCA} {
-		if got := s.Peers(); len(got) != 0 {
+		if got := s.ConnectedPeerNames(); len(got) != 0 {
 			t.Errorf("unauthorized node connected to %v", got)
 		}
 	}

@@ -60,7 +60,7 @@ func (inv *invocation) parseMembers(arguments []string) ([]*wire.Member, error) 
 	for _, text := range arguments {
 		m, err := inv.ParseMember(text)
 		if err != nil {
-			return nil, Failure{ExitUsage, err}
+			return nil, ExitError{ExitUsage, err}
 		}
 		list = append(list, &wire.Member{
 			Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
@@ -318,7 +318,7 @@ func runTransfer(ctx context.Context, inv *invocation) error {
 			inv.printLine("%s leads, %s did", currentLeader, previousLeader)
 			return true, nil
 		case len(voterNames(leaderInfo)) == 1:
-			return true, Failure{ExitFailed, fmt.Errorf("%s is the only voter", currentLeader)}
+			return true, ExitError{ExitFailed, fmt.Errorf("%s is the only voter", currentLeader)}
 		}
 		previousLeader = currentLeader
 		_, err := leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: inv.transferTarget}))

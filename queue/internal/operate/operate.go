@@ -23,23 +23,23 @@ const (
 	ExitDegraded = 3 // status only: the cluster responds but is degraded
 )
 
-// Failure is an error that carries an exit code.
-type Failure struct {
+// ExitError is an error that carries an exit code.
+type ExitError struct {
 	Code int
 	Err  error
 }
 
-func (f Failure) Error() string { return f.Err.Error() }
+func (f ExitError) Error() string { return f.Err.Error() }
 
 // Unwrap returns the underlying error.
-func (f Failure) Unwrap() error { return f.Err }
+func (f ExitError) Unwrap() error { return f.Err }
 
 // ExitStatus returns the exit code for the process. It implements program.ExitStatusError.
-func (f Failure) ExitStatus() int { return f.Code }
+func (f ExitError) ExitStatus() int { return f.Code }
 
 // usagef returns a formatted error with the exit code ExitUsage.
 func usagef(format string, args ...any) error {
-	return Failure{ExitUsage, fmt.Errorf(format, args...)}
+	return ExitError{ExitUsage, fmt.Errorf(format, args...)}
 }
 
 // Settings holds the settings of the node in whose environment the command runs. All of them may be empty,
@@ -109,8 +109,8 @@ func Usage() string {
 	return b.String()
 }
 
-// Names lists the sub-commands of this package.
-func Names() []string {
+// CommandNames lists the sub-commands of this package.
+func CommandNames() []string {
 	var names []string
 	for _, c := range allCommands() {
 		names = append(names, c.name)

@@ -167,7 +167,7 @@ func runStatus(ctx context.Context, inv *invocation) error {
 		inv.printStatusTable(summary)
 	}
 	if statusErr != nil {
-		return Failure{ExitDegraded, statusErr}
+		return ExitError{ExitDegraded, statusErr}
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ func New[T any](less func(a, b T) bool) Heap[T] { return Heap[T]{less: less} }
 // Items returns the elements in heap order, which is not sorted. The caller must not modify the slice.
 func (h *Heap[T]) Items() []T { return h.items }
 
-// Drain empties the heap and returns its elements in no particular order.
-func (h *Heap[T]) Drain() []T {
+// TakeAll empties the heap and returns its elements in no particular order.
+func (h *Heap[T]) TakeAll() []T {
 	items := h.items
 	h.items = nil
 	return items

@@ -14,7 +14,7 @@ import (
 // runAdmission performs the state transitions that package admission decides on, until this node is admitted.
 // A node is admitted, and may vote, once its data directory is known to lack nothing that the node has
 // acknowledged earlier.
-func (p *peers) runAdmission(ctx context.Context) {
+func (p *peerCoordinator) runAdmission(ctx context.Context) {
 	tick := time.NewTicker(admissionStatusInterval / 2)
 	defer tick.Stop()
 	startedAt := time.Now()
@@ -75,18 +75,18 @@ func (n *Node) leaveAdmissionState(current, next admission.State) error {
 	case admission.Refilling, admission.NewlyAdded:
 		return n.finishRefill()
 	default:
-		n.peers.setAdmissionState(next)
+		n.peerCoordinator.setAdmissionState(next)
 		return nil
 	}
 }
 
 // refillProgress returns how much of the leader's committed log this node has received while the leader
 // refills its empty data directory.
-func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgress {
+func (p *peerCoordinator) refillProgress(leader admission.Progress) admission.RefillProgress {
 	progress := admission.RefillProgress{LeaderProgress: leader}
 	// The Raft instance is read from the address resolver, which holds it in an atomic pointer. It is nil
 	// until Raft runs.
-	r := p.node.addresses.raft.Load()
+	r := p.node.addresses.raftInstance.Load()
 	if r == nil {
 		return progress
 	}

@@ -61,7 +61,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 		if attempt > 0 {
 			// Sample the peers again. If all clocks have jumped together, the samples from before the jump
 			// make this node's clock look wrong, whereas fresh ones agree with it.
-			n.peers.sampleClocks(ctx)
+			n.peerCoordinator.sampleClocks(ctx)
 		}
 		// Round(0) strips the monotonic reading, so that differences use the wall clock.
 		lease := clockLease{
@@ -79,7 +79,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			}
 			if !warned {
 				n.log.Warn("local clock disagrees with the other nodes; transferring leadership",
-					"skew", verdict.skewed[n.config.Name].Round(time.Second).String())
+					"skew", verdict.untrustedOffsets[n.config.Name].Round(time.Second).String())
 				warned = true
 			}
 			n.transferToOneOf(ctx, verdict.eligibleSuccessors)
@@ -162,7 +162,7 @@ func (n *Node) rewindStateClock(ctx context.Context, wallNow time.Time) {
 // leaderTime returns the time for a log entry or a read. It returns false if this node does not serve as the leader.
 // If the clock has jumped, it also stops the leader's duties until the clock is trusted again.
 func (n *Node) leaderTime() (time.Time, bool) {
-	period, _ := n.leadership.currentPeriod()
+	period, _ := n.dutyRunner.currentPeriod()
 	if period == nil || period.ctx.Err() != nil {
 		return time.Time{}, false
 	}
@@ -177,7 +177,7 @@ func (n *Node) leaderTime() (time.Time, bool) {
 // awaitServing waits until a node that was just elected serves as the leader. It fails if the clock was in
 // doubt meanwhile, because the caller's commands may carry wrong times; the client then retries its request.
 func (n *Node) awaitServing(ctx context.Context) error {
-	periodBeforeWait, _ := n.leadership.currentPeriod()
+	periodBeforeWait, _ := n.dutyRunner.currentPeriod()
 	period, err := n.awaitServingPeriod(ctx)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

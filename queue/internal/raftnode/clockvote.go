@@ -25,9 +25,11 @@ func clocksAgree(a, b time.Duration) bool { return (a - b).Abs() <= clockToleran
 //
 // A clock is trusted if it agrees with a majority of voters or with the reference clock. A leader with an
 // untrusted clock hands over the leadership, so even if no majority agrees, all nodes must pick the same
-// reference, or they would pass the leadership around. The reference is the voter's clock that agrees with
-// the most voters. Ties go to the clock that lags least behind the state's time, and then to the earliest,
-// because a clock that is ahead makes stored data expire early.
+// reference, or they would pass the leadership around. The reference is the voter's clock chosen by these
+// criteria, in order:
+//   - It agrees with the most voters.
+//   - It lags least behind the state's time. A clock that is ahead, or within clockTolerance, has no lag.
+//   - It shows the earliest time, because a clock that is ahead makes stored data expire early.
 func findSkewedClocks(
 	readings []clockReading, quorumSize int, stateClockOffset time.Duration,
 ) map[string]time.Duration {

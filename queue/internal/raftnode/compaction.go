@@ -22,7 +22,7 @@ const (
 // log. prepareCompaction keeps as much log for these payloads as the limits allow, and has the store copy the
 // older ones before it returns.
 func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
-	firstReferencedIndex, referencedBytes, err := n.store.OldestReference()
+	firstReferencedIndex, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
 	if err != nil {
 		return 0, err
 	}

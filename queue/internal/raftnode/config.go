@@ -72,7 +72,7 @@ type Config struct {
 
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
-	wrapLogFile func(logstore.File) logstore.File
+	wrapLogFile func(logstore.LogAndStableStore) logstore.LogAndStableStore
 	// membershipResyncInterval is the longest time between two checks for membership changes. Tests set it to
 	// override the constant of the same name.
 	membershipResyncInterval time.Duration

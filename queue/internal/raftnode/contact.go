@@ -27,7 +27,7 @@ func (c *contactTimes) recordContact(name string) {
 // TimeSinceContact returns the time since this node last had contact with the named member. It returns 0 for this node
 // itself.
 func (n *Node) TimeSinceContact(name string) time.Duration {
-	if contactAt, tracked := n.peers.contacts.lastContactAt.Load(name); tracked {
+	if contactAt, tracked := n.peerCoordinator.contacts.lastContactAt.Load(name); tracked {
 		return time.Since(contactAt.(time.Time))
 	}
 	return 0

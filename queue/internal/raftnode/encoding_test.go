@@ -12,7 +12,7 @@ import (
 func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
-	n.peers = &peers{
+	n.peerCoordinator = &peerCoordinator{
 		node: n, admission: admission.Node{
 			// What "c", which is not a member yet, reported before this node restarted.
 			FormerPeers: map[string]admission.PeerRecord{"c": {EncodingVersion: raftcmd.Version}},
@@ -27,16 +27,16 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	reportEncoding := func(name string, encoding byte) {
 		// The first status is this node's own, and the second is the peer's.
-		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
+		n.peerCoordinator.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", EncodingVersion: encoding,
 		})
-		n.peers.setMembers(others)
+		n.peerCoordinator.setMembers(others)
 	}
 	// oldestEncoding is assumed as long as any member's version is unknown.
 	wantEncoding("before the membership is known", oldestEncoding)
-	n.peers.setMembers(nil)
+	n.peerCoordinator.setMembers(nil)
 	wantEncoding("no other members", raftcmd.Version)
-	n.peers.setMembers(others)
+	n.peerCoordinator.setMembers(others)
 	wantEncoding("no peer has reported", oldestEncoding)
 	reportEncoding("a", raftcmd.Version)
 	wantEncoding("one peer has reported", oldestEncoding)
@@ -47,6 +47,6 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	wantEncoding("one peer was downgraded", oldestEncoding)
 	reportEncoding("a", raftcmd.Version)
 	others = append(others, admission.Server{Name: "c"})
-	n.peers.setMembers(others)
+	n.peerCoordinator.setMembers(others)
 	wantEncoding("new member known from before the restart", raftcmd.Version)
 }

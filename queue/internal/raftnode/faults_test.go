@@ -18,7 +18,7 @@ import (
 
 // faultyFile fails appends with appendErr and stable store writes with setErr, while these are not nil.
 type faultyFile struct {
-	logstore.File
+	logstore.LogAndStableStore
 	appendErr, setErr *atomic.Pointer[error]
 }
 
@@ -26,14 +26,14 @@ func (f faultyFile) StoreLogs(logs []*raft.Log) error {
 	if err := f.appendErr.Load(); err != nil {
 		return *err
 	}
-	return f.File.StoreLogs(logs)
+	return f.LogAndStableStore.StoreLogs(logs)
 }
 
 func (f faultyFile) Set(key, value []byte) error {
 	if err := f.setErr.Load(); err != nil {
 		return *err
 	}
-	return f.File.Set(key, value)
+	return f.LogAndStableStore.Set(key, value)
 }
 
 // After a failed fsync the disk's contents are unknown, so the node must stop. On a full disk it only rejects
@@ -42,7 +42,9 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	t.Parallel()
 	var appendErr, setErr atomic.Pointer[error]
 	c := newCluster(t, 1, func(config *Config) {
-		config.wrapLogFile = func(f logstore.File) logstore.File { return faultyFile{f, &appendErr, &setErr} }
+		config.wrapLogFile = func(f logstore.LogAndStableStore) logstore.LogAndStableStore {
+			return faultyFile{f, &appendErr, &setErr}
+		}
 	})
 	n := c.nodes[c.waitForLeader()]
 	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)

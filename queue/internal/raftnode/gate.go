@@ -31,7 +31,7 @@ type admissionGate struct {
 // HandleStatusRequest implements transport.Gate. Nodes exchange status reports in pre-vote requests for term
 // 0, which Raft itself never sends.
 func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
-	return g.node.peers.handleStatusRequest(req)
+	return g.node.peerCoordinator.handleStatusRequest(req)
 }
 
 // IsMember implements transport.Gate.
@@ -52,7 +52,7 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		sender = string(header.GetRPCHeader().ID)
 	}
 	var state admission.State
-	g.node.peers.withAdmission(func(adm *admission.Node) {
+	g.node.peerCoordinator.withAdmission(func(adm *admission.Node) {
 		state, err = adm.State, adm.CheckIncoming(messageType, sender, g.diskHealth())
 	})
 	switch req := message.(type) {
@@ -109,7 +109,7 @@ func (g *admissionGate) diskHealth() admission.DiskHealth {
 func (g *admissionGate) recordRejectedLeader(req *raft.AppendEntriesRequest) {
 	address, _, _ := decodeAddress(raft.ServerAddress(req.Addr))
 	g.nodeToQuery.Store(&Member{Name: string(req.ID), RaftAddress: address})
-	g.node.peers.recheckMembership.Send()
+	g.node.peerCoordinator.recheckMembership.Send()
 }
 
 // rpcHeader returns the header for a Raft message that this node builds itself, bypassing the library.
@@ -123,9 +123,9 @@ func (g *admissionGate) rpcHeader() raft.RPCHeader {
 // its vote. A node with a full disk does not campaign if another could lead.
 func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 	switch {
-	case !g.node.peers.admissionState().MayVote():
+	case !g.node.peerCoordinator.admissionState().MayVote():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peers.hasVoterWithSpace():
+	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peerCoordinator.hasVoterWithSpace():
 		return admission.ErrDiskFull
 	}
 	return g.CheckOutgoing(to)
@@ -133,7 +133,8 @@ func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 
 // CheckOutgoing implements transport.Gate. It returns an error if nothing may be sent to the given node.
 func (g *admissionGate) CheckOutgoing(to raft.ServerID) error {
-	g.node.peers.mu.Lock()
-	defer g.node.peers.mu.Unlock()
-	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{WriteStalled: g.isolated.Load()})
+	g.node.peerCoordinator.mu.Lock()
+	defer g.node.peerCoordinator.mu.Unlock()
+	return g.node.peerCoordinator.admission.CheckOutgoing(string(to),
+		admission.DiskHealth{WriteStalled: g.isolated.Load()})
 }

@@ -35,7 +35,7 @@ func (n *Node) watchWrites() {
 				"for", oldestWriteAge.String(), "dir", n.config.Dir, "leading", n.IsLeader())
 			if n.voterCount() > 1 { // otherwise no other node could take over
 				n.gate.isolated.Store(true)
-				n.leadership.stopLeading()
+				n.dutyRunner.stopLeading()
 			}
 		// The stall is over once no write is in progress, the others have had time for an election, and Raft
 		// has stepped down if this node was isolated as the leader.
@@ -60,7 +60,7 @@ func (n *Node) watchDisk() {
 		case <-n.lifetime.Done():
 			return
 		}
-		if err := n.disk.Check(); err != nil {
+		if err := n.disk.Refresh(); err != nil {
 			n.log.Warn("failed to check disk usage", "err", err)
 			continue
 		}
@@ -68,7 +68,7 @@ func (n *Node) watchDisk() {
 		if n.disk.Level() < disk.LevelTransferLeadership || n.raft.State() != raft.Leader {
 			continue
 		}
-		successor := n.peers.voterWithMostSpace()
+		successor := n.peerCoordinator.voterWithMostSpace()
 		if successor == "" {
 			continue // no other node has enough space
 		}
@@ -108,7 +108,7 @@ func (n *Node) CallRejectionReason() string {
 	if n.disk.Level() >= disk.LevelRejectCalls {
 		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
-	if n.peers.diskLevelBlocksQuorum(disk.LevelRejectCalls) {
+	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelRejectCalls) {
 		return "the disks of most nodes are nearly full"
 	}
 	return ""
@@ -120,7 +120,7 @@ func (n *Node) LogFullReason() string {
 	if n.disk.Level() >= disk.LevelHaltLog {
 		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
-	if n.peers.diskLevelBlocksQuorum(disk.LevelHaltLog) {
+	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelHaltLog) {
 		return "the disks of most queue nodes are full"
 	}
 	return ""
@@ -151,14 +151,14 @@ func (n *Node) WriteStallDuration() time.Duration {
 // state, which says how far its data directory has been verified (see admission.State).
 func (n *Node) VotingStatus() (isVoting bool, stateName string) {
 	_, isVoting = n.OwnMembership()
-	state := n.peers.admissionState()
+	state := n.peerCoordinator.admissionState()
 	return isVoting && state.MayVote(), state.String()
 }
 
 // AdmissionStatus reports whether this node's data directory is known to be complete, so that the node may
 // vote. If not, waitReason explains what the node is waiting for.
 func (n *Node) AdmissionStatus() (mayVote bool, waitReason string) {
-	switch state := n.peers.admissionState(); state {
+	switch state := n.peerCoordinator.admissionState(); state {
 	case admission.Empty:
 		return false, "the data directory is empty: waits until all other nodes of the first start are up"
 	case admission.AwaitingAdd:

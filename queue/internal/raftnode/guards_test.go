@@ -35,13 +35,14 @@ func (c *cluster) waitForAdmission() {
 		for _, n := range c.nodes {
 			if n != nil && c.t.Failed() {
 				progress := n.gate.leaderProgress.Load()
-				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peers.admissionState(), progress, n.raft.Stats())
+				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peerCoordinator.admissionState(), progress,
+					n.raft.Stats())
 			}
 		}
 	}()
 	eventually(c.t, "admission of every node", func() bool {
 		for _, n := range c.nodes {
-			if n != nil && n.peers.admissionState() != admission.Admitted {
+			if n != nil && n.peerCoordinator.admissionState() != admission.Admitted {
 				return false
 			}
 		}
@@ -61,12 +62,12 @@ func (c *cluster) startExpectingRejectedDir(i int) error {
 	defer c.kill(i)
 	select {
 	case err := <-n.FatalError():
-		if n.peers.admissionState() == admission.Admitted {
+		if n.peerCoordinator.admissionState() == admission.Admitted {
 			c.t.Error("a node that refuses its directory has had a vote")
 		}
 		return err
 	case <-time.After(10 * time.Second):
-		c.t.Fatalf("the directory was not refused within 10 s, standing %v", n.peers.admissionState())
+		c.t.Fatalf("the directory was not refused within 10 s, standing %v", n.peerCoordinator.admissionState())
 		return nil
 	}
 }
@@ -100,9 +101,9 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			if i == victim {
 				continue
 			}
-			n.peers.mu.Lock()
-			recorded := n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex
-			n.peers.mu.Unlock()
+			n.peerCoordinator.mu.Lock()
+			recorded := n.peerCoordinator.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex
+			n.peerCoordinator.mu.Unlock()
 			if recorded < c.nodes[victim].CommitIndex() {
 				return false
 			}
@@ -153,10 +154,10 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			ok := true
 			for i, n := range c.nodes {
 				if i != victim {
-					n.peers.mu.Lock()
-					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >=
+					n.peerCoordinator.mu.Lock()
+					ok = ok && n.peerCoordinator.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >=
 						c.nodes[victim].CommitIndex()
-					n.peers.mu.Unlock()
+					n.peerCoordinator.mu.Unlock()
 				}
 			}
 			return ok
@@ -207,7 +208,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 			t.Fatalf("%v", err)
 		}
 	case <-time.After(15 * time.Second):
-		t.Fatalf("the blank node was not refused, standing %v", n.peers.admissionState())
+		t.Fatalf("the blank node was not refused, standing %v", n.peerCoordinator.admissionState())
 	}
 	if c.nodes[lagging].IsLeader() || n.IsLeader() {
 		t.Fatal("a leader was elected that lacks what was acknowledged")
@@ -217,7 +218,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = c.start(wiped)
-	laggingPeers := c.nodes[lagging].peers
+	laggingPeers := c.nodes[lagging].peerCoordinator
 	// The wiped node is a voter in the Raft configuration, but it reports the state Refilling: it must
 	// receive the log from a leader before it may vote.
 	eventually(t, "status exchange with the refilling node", func() bool {
@@ -362,7 +363,9 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
 		diskLock := &diskLocks[nextNode.Add(1)-1]
-		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
+		config.wrapLogFile = func(f logstore.LogAndStableStore) logstore.LogAndStableStore {
+			return stallingFile{f, diskLock}
+		}
 	})
 	c.waitForAdmission()
 	oldLeader := c.waitForLeader()
@@ -400,14 +403,14 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 
 // stallingFile blocks appends while diskLock is locked for writing.
 type stallingFile struct {
-	logstore.File
+	logstore.LogAndStableStore
 	diskLock *sync.RWMutex
 }
 
 func (h stallingFile) StoreLogs(logs []*raft.Log) error {
 	h.diskLock.RLock()
 	defer h.diskLock.RUnlock()
-	return h.File.StoreLogs(logs)
+	return h.LogAndStableStore.StoreLogs(logs)
 }
 
 // As a disk fills up, the node first rejects calls (by default at 85%), then transfers its leadership (90%),

@@ -57,7 +57,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	if err != nil {
 		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.ClusterID))
 	}
-	contents := admission.Directory{
+	contents := admission.StartupFacts{
 		Path: dir, NodeName: n.config.Name, HasLog: hasLog, RejoinRequested: n.config.RejoinClusterID != "",
 		JoinRequested:    n.config.JoinExisting,
 		OtherMemberCount: len(n.config.Members) - 1,
@@ -75,7 +75,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	case !hasIdentity && !hasLog:
 		return n.initEmptyDir(libraryConfig, state)
 	case hasIdentity && identity.IsRefilling && identity.Epoch == 0: // first start after `queue rejoin`
-		n.peers.setAdmissionState(state)
+		n.peerCoordinator.setAdmissionState(state)
 		return n.startEpoch(identity)
 	}
 	withRejoinAdvice := func(err error) error {
@@ -101,8 +101,8 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	}
 	// This is compared with what the peers remember of this node, to detect an older copy of the directory.
 	// Here, CommitIndex holds the index of the last entry, committed or not.
-	n.peers.admission.ProgressAtStart = admission.Progress{Term: term, CommitIndex: lastIndex}
-	n.peers.setAdmissionState(state)
+	n.peerCoordinator.admission.ProgressAtStart = admission.Progress{Term: term, CommitIndex: lastIndex}
+	n.peerCoordinator.setAdmissionState(state)
 	return n.startEpoch(identity)
 }
 
@@ -115,7 +115,7 @@ func toAdmissionIdentity(identity disk.Identity) *admission.Identity {
 
 // initEmptyDir prepares an empty data directory for the given initial state.
 func (n *Node) initEmptyDir(libraryConfig *raft.Config, state admission.State) error {
-	n.peers.setAdmissionState(state)
+	n.peerCoordinator.setAdmissionState(state)
 	switch state {
 	case admission.Refilling:
 		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.RejoinClusterID)
@@ -141,7 +141,7 @@ func (n *Node) bootstrapCluster() error {
 	if err := n.startEpoch(disk.Identity{NodeName: n.config.Name}); err != nil {
 		return err
 	}
-	n.peers.setAdmissionState(admission.Unconfirmed)
+	n.peerCoordinator.setAdmissionState(admission.Unconfirmed)
 	return nil
 }
 
@@ -152,7 +152,7 @@ func (n *Node) joinCluster(cluster string) error {
 	}); err != nil {
 		return err
 	}
-	n.peers.setAdmissionState(admission.NewlyAdded)
+	n.peerCoordinator.setAdmissionState(admission.NewlyAdded)
 	return nil
 }
 
@@ -164,7 +164,7 @@ func (n *Node) finishRefill() error {
 	}); err != nil {
 		return err
 	}
-	n.peers.setAdmissionState(admission.Admitted)
+	n.peerCoordinator.setAdmissionState(admission.Admitted)
 	return nil
 }
 

@@ -19,8 +19,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// Report describes the data directory of a stopped node.
-type Report struct {
+// DataDirReport describes the data directory of a stopped node.
+type DataDirReport struct {
 	// Name is the name of the node that owns the directory. It is empty if the identity file, which records
 	// the owner, is missing.
 	Name string
@@ -62,7 +62,7 @@ type SnapshotInfo struct {
 
 // Inspect reports on a stopped node's data directory. Opening a directory repairs crash damage, so Inspect
 // works on a copy in scratchDir, which must be empty.
-func Inspect(dir, scratchDir string, log *slog.Logger) (r *Report, err error) {
+func Inspect(dir, scratchDir string, log *slog.Logger) (r *DataDirReport, err error) {
 	if err := copyDataDir(dir, scratchDir); err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, dataDir.close()) }()
-	r = &Report{Name: dataDir.identity.NodeName, Problems: dataDir.findProblems()}
+	r = &DataDirReport{Name: dataDir.identity.NodeName, Problems: dataDir.findProblems()}
 	if r.LogFileBytes, err = logSizeOnDisk(dir); err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *Report, err error) {
 
 // recordIfDamaged adds a corruption error to Problems and returns nil, so that the rest of the report is
 // still produced. It returns other errors unchanged.
-func (r *Report) recordIfDamaged(err error) error {
+func (r *DataDirReport) recordIfDamaged(err error) error {
 	if errors.Is(err, ErrDamaged) {
 		if !slices.ContainsFunc(r.Problems, func(p error) bool { return p.Error() == err.Error() }) {
 			r.Problems = append(r.Problems, err)
@@ -122,7 +122,7 @@ func (d *offlineDir) findProblems() (problems []error) {
 
 // replayLog applies the log entries that are newer than the state on disk, and puts the resulting state into
 // the report.
-func (d *offlineDir) replayLog(r *Report) error {
+func (d *offlineDir) replayLog(r *DataDirReport) error {
 	var applyErr error
 	a, err := newApplier(d.store, d.log, func(err error) { applyErr = err })
 	if err != nil {

@@ -35,7 +35,7 @@ func kindVersions() map[string]uint8 {
 // is down counts with the version that it last reported. If some member does not know the kind, KindVersion
 // returns 0, and proposing a command of that kind fails with ErrKindUnsupported.
 func (n *Node) KindVersion(name string) uint8 {
-	if versions := n.peers.commonKindVersions.Load(); versions != nil {
+	if versions := n.peerCoordinator.commonKindVersions.Load(); versions != nil {
 		return (*versions)[name]
 	}
 	return 0

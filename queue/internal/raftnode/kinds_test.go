@@ -69,7 +69,7 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	// The name reaches the node's OnChange callbacks as an event.
 	e.Notify(string(name))
 	if string(name) == "notify" {
-		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
+		return e.AcceptCall(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
 	}
 	return fsm.Result{IssuedID: e.Index()}
 }
@@ -231,7 +231,7 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
-	n.peers = &peers{node: n}
+	n.peerCoordinator = &peerCoordinator{node: n}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	wantVersion := func(situation string, version uint8) {
 		t.Helper()
@@ -247,15 +247,15 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	// Status argument stands for this node's own. setMembers then recomputes the versions that all members
 	// share.
 	reportVersions := func(name string, versions map[string]uint8) {
-		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
+		n.peerCoordinator.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", KindVersions: versions,
 		})
-		n.peers.setMembers(others)
+		n.peerCoordinator.setMembers(others)
 	}
 	wantVersion("before the membership is known", 0)
-	n.peers.setMembers(nil)
+	n.peerCoordinator.setMembers(nil)
 	wantVersion("no other members", 2)
-	n.peers.setMembers(others)
+	n.peerCoordinator.setMembers(others)
 	wantVersion("no peer has reported", 0)
 	reportVersions("a", kindVersions())
 	reportVersions("b", nil)

@@ -56,7 +56,9 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
 		diskLock := &diskLocks[openedNodes.Add(1)-1]
 		// Appends to the node's log block while the test holds diskLock.
-		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
+		config.wrapLogFile = func(f logstore.LogAndStableStore) logstore.LogAndStableStore {
+			return stallingFile{f, diskLock}
+		}
 	})
 	// Wait until every node may vote.
 	c.waitForAdmission()

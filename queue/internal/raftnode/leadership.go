@@ -13,10 +13,10 @@ import (
 // applied.
 const barrierRetryInterval = 20 * time.Millisecond
 
-// leadership runs the leader's duties, which are the functions registered with OnLeading. They start once the
+// leaderDutyRunner runs the leader's duties, which are the functions registered with OnLeading. They start once the
 // node has won an election and applied everything committed before, and are canceled as soon as it loses
 // leadership.
-type leadership struct {
+type leaderDutyRunner struct {
 	node *Node
 
 	mu     sync.Mutex // guards the fields below
@@ -43,13 +43,13 @@ type servingPeriod struct {
 	runningDuties sync.WaitGroup
 }
 
-func newLeadership(n *Node) *leadership {
+func newLeaderDutyRunner(n *Node) *leaderDutyRunner {
 	alreadyDone := make(chan struct{})
 	close(alreadyDone)
-	return &leadership{node: n, latestRaftTermDone: alreadyDone, periodChanged: make(chan struct{})}
+	return &leaderDutyRunner{node: n, latestRaftTermDone: alreadyDone, periodChanged: make(chan struct{})}
 }
 
-func (l *leadership) addDuty(duty func(context.Context)) {
+func (l *leaderDutyRunner) addDuty(duty func(context.Context)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.duties = append(l.duties, duty)
@@ -60,7 +60,7 @@ func (l *leadership) addDuty(duty func(context.Context)) {
 
 // run follows Raft's leadership notifications until the node stops, then waits for the duties to return. It
 // never blocks between notifications, because Raft waits for each one to be received.
-func (l *leadership) run(leaderCh <-chan bool) {
+func (l *leaderDutyRunner) run(leaderCh <-chan bool) {
 	for {
 		select {
 		case isLeader := <-leaderCh:
@@ -80,14 +80,14 @@ func (l *leadership) run(leaderCh <-chan bool) {
 }
 
 // close stops leading and ignores any later election wins.
-func (l *leadership) close() {
+func (l *leaderDutyRunner) close() {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
 	l.stopLeading()
 }
 
-func (l *leadership) stopLeading() {
+func (l *leaderDutyRunner) stopLeading() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.cancelRaftTerm != nil {
@@ -96,7 +96,7 @@ func (l *leadership) stopLeading() {
 	}
 }
 
-func (l *leadership) startLeading() {
+func (l *leaderDutyRunner) startLeading() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -115,7 +115,7 @@ func (l *leadership) startLeading() {
 }
 
 // serveRaftTerm serves one Raft term, from the initial barrier until the last duty returns.
-func (l *leadership) serveRaftTerm(ctx context.Context) {
+func (l *leaderDutyRunner) serveRaftTerm(ctx context.Context) {
 	defer l.setPeriod(nil) // wakes requests in awaitServingPeriod, even if this node never began to serve
 	// The loop repeats after each jump of the wall clock. It ends when the node loses the leadership.
 	for followsClockJump := false; ; followsClockJump = true {
@@ -137,7 +137,7 @@ func (l *leadership) serveRaftTerm(ctx context.Context) {
 
 // runDuties runs the leader's duties until ctx is done, or the clock lease (the permission to use this node's
 // wall clock) is no longer valid.
-func (l *leadership) runDuties(ctx context.Context, raftTerm uint64, lease clockLease) {
+func (l *leaderDutyRunner) runDuties(ctx context.Context, raftTerm uint64, lease clockLease) {
 	period := &servingPeriod{raftTerm: raftTerm, clockLease: lease}
 	period.ctx, period.cancel = context.WithCancel(ctx)
 	l.setPeriod(period)
@@ -154,7 +154,7 @@ func (l *leadership) runDuties(ctx context.Context, raftTerm uint64, lease clock
 
 // setPeriod publishes the current serving period and starts its duties. A nil period means that the node does
 // not serve.
-func (l *leadership) setPeriod(period *servingPeriod) {
+func (l *leaderDutyRunner) setPeriod(period *servingPeriod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.period = period
@@ -169,7 +169,7 @@ func (l *leadership) setPeriod(period *servingPeriod) {
 
 // currentPeriod returns the serving period, or nil if there is none, and a channel that is closed when it
 // changes.
-func (l *leadership) currentPeriod() (*servingPeriod, <-chan struct{}) {
+func (l *leaderDutyRunner) currentPeriod() (*servingPeriod, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.period, l.periodChanged
@@ -179,7 +179,7 @@ func (l *leadership) currentPeriod() (*servingPeriod, <-chan struct{}) {
 // feeds the state machine and tracks the applied index, never sees Raft's internal entries such as the
 // barrier, so awaitBarrier advances that index itself. ok is false if the node lost leadership or ctx ended
 // first.
-func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
+func (l *leaderDutyRunner) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
 	for ctx.Err() == nil && l.node.raft.State() == raft.Leader {
 		term = l.node.raft.CurrentTerm()
 		future := l.node.raft.Barrier(enqueueTimeout)

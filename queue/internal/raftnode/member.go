@@ -88,13 +88,13 @@ func toRaftConfiguration(members []Member) raft.Configuration {
 // raft.Configuration, the membership in the log) takes precedence over the log, because a host may have
 // moved.
 type addressResolver struct {
-	configured []Member                  // Config.Members
-	raft       atomic.Pointer[raft.Raft] // nil until raft runs
+	configured   []Member                  // Config.Members
+	raftInstance atomic.Pointer[raft.Raft] // nil until raft runs
 }
 
 // allKnown returns the configured members, followed by those that appear only in the log.
 func (a *addressResolver) allKnown() []Member {
-	r := a.raft.Load()
+	r := a.raftInstance.Load()
 	if r == nil {
 		return a.configured
 	}
@@ -111,7 +111,7 @@ func (a *addressResolver) allKnown() []Member {
 // acts on. If the log has none yet, it returns the configured members, all as voters.
 func (a *addressResolver) currentMembers() []Member {
 	var c raft.Configuration
-	if r := a.raft.Load(); r != nil {
+	if r := a.raftInstance.Load(); r != nil {
 		c = r.GetConfiguration().Configuration()
 	}
 	if len(c.Servers) == 0 {
@@ -139,7 +139,7 @@ func (a *addressResolver) withConfiguredAddresses(members []Member) []Member {
 
 // suffrageOf returns a node's role in the latest membership in this node's log.
 func (a *addressResolver) suffrageOf(name string) admission.Suffrage {
-	r := a.raft.Load()
+	r := a.raftInstance.Load()
 	if r == nil {
 		return admission.NotMember
 	}

@@ -81,13 +81,15 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	node1, node2 := c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2")
 	// A node's admission state says whether it may accept entries and vote. It is Admitted, which
 	// waitForAdmission waits for, once its data directory is known to be complete.
-	if state := c.nodes[node1].peers.admissionState(); state != admission.AwaitingAdd {
+	if state := c.nodes[node1].peerCoordinator.admissionState(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
 	c.changeMembership("addition", func(leader *Node, version uint64) error {
 		return leader.AddNonvoter(t.Context(), c.member(node1), version)
 	})
-	eventually(t, "first entry", func() bool { return c.nodes[node1].peers.admissionState() != admission.AwaitingAdd })
+	eventually(t, "first entry", func() bool {
+		return c.nodes[node1].peerCoordinator.admissionState() != admission.AwaitingAdd
+	})
 	c.kill(node1) // while the leader may still be copying its data to the node
 	c.configs[node1].JoinExisting = false
 	c.start(node1)
@@ -136,7 +138,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 				return false
 			}
 			// otherVoters also returns the quorum size, which is 2 for three voters.
-			if _, quorumSize := c.nodes[i].peers.otherVoters(); quorumSize != 2 {
+			if _, quorumSize := c.nodes[i].peerCoordinator.otherVoters(); quorumSize != 2 {
 				return false
 			}
 		}
@@ -155,7 +157,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	c.mustPropose(acceptCallCommands(1, nil))
 	c.addVoters(c.startJoiningNode("queue-1"))
 	// A NewlyAdded node is not yet Admitted, but may vote because it has no earlier votes to contradict.
-	if state := c.nodes[1].peers.admissionState(); state != admission.NewlyAdded {
+	if state := c.nodes[1].peerCoordinator.admissionState(); state != admission.NewlyAdded {
 		t.Logf("this machine is slow: the node is %v already", state)
 	}
 	// The leader may commit the promotion before the new voter has received it.
@@ -188,9 +190,9 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	const affectedNode = 1
 	eventually(t, "peers to record the node's progress", func() bool {
 		n := c.nodes[0]
-		n.peers.mu.Lock()
-		defer n.peers.mu.Unlock()
-		return n.peers.admission.Peers[originalConfigs[affectedNode].Name].CurrentProgress.CommitIndex > 0
+		n.peerCoordinator.mu.Lock()
+		defer n.peerCoordinator.mu.Unlock()
+		return n.peerCoordinator.admission.Peers[originalConfigs[affectedNode].Name].CurrentProgress.CommitIndex > 0
 	})
 	c.kill(affectedNode)
 	// With "" as the source, replaceDir only deletes the directory.
@@ -265,7 +267,7 @@ func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	t.Parallel()
 	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
-			other.peers.withAdmission(func(adm *admission.Node) {
+			other.peerCoordinator.withAdmission(func(adm *admission.Node) {
 				// The first status is this node's own, and the second is the first node's supposed response.
 				_, _ = adm.HandleStatusResponse(c.configs[0].Name, admission.Status{ClusterID: "the-cluster"},
 					admission.Status{ClusterID: "another"})
@@ -317,7 +319,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	c.changeMembership("removal", func(leader *Node, version uint64) error {
 		return leader.Remove(t.Context(), c.configs[removed].Name, version)
 	})
-	removedPeers := c.nodes[removed].peers
+	removedPeers := c.nodes[removed].peerCoordinator
 	eventually(t, "removal on the members", func() bool { // the removed node may never learn of it
 		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
 	})
@@ -329,7 +331,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	removedPeers.mu.Unlock()
 	c.kill(other)
 	n := c.start(other)
-	eventually(t, "its vote", func() bool { return n.peers.admissionState() == admission.Admitted })
+	eventually(t, "its vote", func() bool { return n.peerCoordinator.admissionState() == admission.Admitted })
 	c.mustPropose(acceptCallCommands(1, nil))
 	select {
 	case err := <-n.FatalError():
@@ -416,16 +418,16 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	eventually(t, "both peers to record the node's progress, so that neither confirms an older copy", func() bool {
 		upToDate := 0
 		for _, n := range c.nodes[1:] {
-			n.peers.mu.Lock()
-			if n.peers.admission.Peers["queue-0"].CurrentProgress.CommitIndex >= c.nodes[0].CommitIndex() {
+			n.peerCoordinator.mu.Lock()
+			if n.peerCoordinator.admission.Peers["queue-0"].CurrentProgress.CommitIndex >= c.nodes[0].CommitIndex() {
 				upToDate++
 			}
-			n.peers.mu.Unlock()
+			n.peerCoordinator.mu.Unlock()
 		}
 		return upToDate == 2
 	})
 	for i := range c.nodes {
-		c.nodes[i].peers.saveRecords() // normally done every few seconds
+		c.nodes[i].peerCoordinator.saveRecords() // normally done every few seconds
 		c.kill(i)
 	}
 	ids := map[string]bool{}

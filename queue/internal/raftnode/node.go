@@ -52,7 +52,7 @@ type Node struct {
 	raft           *raft.Raft
 	network        *raft.NetworkTransport
 	diskLog        *logstore.DiskLog
-	countedLog     *logstore.CountedLog     // wraps checksummedLog
+	writeStatsLog  *logstore.WriteStatsLog  // wraps checksummedLog
 	store          *statestore.Store        // the state machine's data
 	checksummedLog *logstore.ChecksummedLog // wraps diskLog
 	snapshots      *logstore.SnapshotStore
@@ -60,15 +60,17 @@ type Node struct {
 	writeWatch     *disk.WriteWatch            // detects stalled writes
 	transport      *transport.GuardedTransport // wraps network
 	gate           *admissionGate              // decides which Raft messages pass through transport
-	peers          *peers                      // exchanges status reports with the other members
-	incarnation    string                      // identifies this run of the node; random for each Open
+	// peerCoordinator follows the membership, exchanges status reports with the other members, saves what it
+	// learns of them, and decides from that when this node may vote.
+	peerCoordinator *peerCoordinator
+	incarnation     string // identifies this run of the node; random for each Open
 	// identity is the content of the identity file, which names the data directory's node and cluster.
 	identity     atomic.Pointer[disk.Identity]
 	identityMu   sync.Mutex         // held while the identity is changed
 	addresses    *addressResolver   // finds the members' Raft addresses
 	applier      *applier           // applies committed entries to the state machine
 	batcher      *batcher           // combines concurrent proposals into log entries
-	leadership   *leadership        // runs the OnLeading functions
+	dutyRunner   *leaderDutyRunner  // runs the OnLeading functions
 	leaderChecks sharedLeaderChecks // lets concurrent reads share one check of leadership
 	membershipMu sync.Mutex         // serializes membership changes, including their I/O
 
@@ -104,7 +106,7 @@ func Open(config Config) (_ *Node, err error) {
 		for i := len(closers) - 1; i >= 0; i-- {
 			err = errors.Join(err, closers[i]())
 		}
-		n.markDirIfDiskError(err)
+		n.recordIfDiskError(err)
 	}()
 
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
@@ -133,7 +135,7 @@ func Open(config Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.diskLog.Close)
-	file := logstore.File(n.diskLog)
+	file := logstore.LogAndStableStore(n.diskLog)
 	if config.wrapLogFile != nil {
 		file = config.wrapLogFile(file)
 	}
@@ -156,7 +158,7 @@ func Open(config Config) (_ *Node, err error) {
 	n.addresses = &addressResolver{configured: config.Members}
 	self, _ := config.findMember(config.Name)
 	stream, err := transport.NewStreamLayer(n.lifetime, transport.StreamOptions{
-		ListenAddress: config.ListenAddress, AdvertiseAddress: self.RaftAddress, TLS: config.TLS, Members: n.addresses,
+		ListenAddress: config.ListenAddress, AdvertiseAddress: self.RaftAddress, TLS: config.TLS, MemberResolver: n.addresses,
 	})
 	if err != nil {
 		return nil, err
@@ -171,24 +173,24 @@ func Open(config Config) (_ *Node, err error) {
 	closers = append(closers, n.network.Close)
 	n.gate = &admissionGate{node: n}
 	n.transport = transport.NewGuardedTransport(n.lifetime, n.network, transport.Options{
-		Gate: n.gate, Raft: n.addresses.raft.Load, ElectionTimeout: config.ElectionTimeout,
+		Gate: n.gate, Raft: n.addresses.raftInstance.Load, ElectionTimeout: config.ElectionTimeout,
 	})
 
 	leaderCh := make(chan bool, 16)
 	libraryConfig := raftConfig(config, logger)
 	libraryConfig.NotifyCh = leaderCh
 
-	n.peers = newPeers(n)
+	n.peerCoordinator = newPeerCoordinator(n)
 	if err := n.checkDataDir(libraryConfig); err != nil {
 		return nil, err
 	}
 	// To save CPU, the transport's Pacer delays the heartbeats of an idle leader so that they go out
 	// together. It is told of each append, so that it knows when the leader is not idle.
-	n.countedLog = &logstore.CountedLog{
+	n.writeStatsLog = &logstore.WriteStatsLog{
 		LogStore: n.checksummedLog, FsyncsPerAppend: n.diskLog.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
 	}
-	cache, err := raft.NewLogCache(logCacheEntries, n.countedLog)
+	cache, err := raft.NewLogCache(logCacheEntries, n.writeStatsLog)
 	if err != nil {
 		return nil, fmt.Errorf("making the log cache: %w", err)
 	}
@@ -197,23 +199,23 @@ func Open(config Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.leaderChecks.verify = func() error { return n.raft.VerifyLeader().Error() }
-	n.addresses.raft.Store(n.raft)
-	n.peers.setMembers(n.peers.currentServers())
+	n.addresses.raftInstance.Store(n.raft)
+	n.peerCoordinator.setMembers(n.peerCoordinator.currentServers())
 	n.batcher = newBatcher(n)
-	n.leadership = newLeadership(n)
+	n.dutyRunner = newLeaderDutyRunner(n)
 	if len(config.Members) == 1 && len(n.addresses.currentMembers()) == 1 { // no other node can be leader
 		n.campaignNow()
 	}
 	n.background.Go(func() { n.transport.ForwardIncoming(n.lifetime) })
 	// VerifyLeader is called only for its side effect, which is to make Raft send heartbeats.
 	n.background.Go(func() { n.transport.Pacer.TriggerHeartbeats(n.lifetime, func() { n.raft.VerifyLeader() }) })
-	n.background.Go(func() { n.peers.runAdmission(n.lifetime) })
-	n.background.Go(func() { n.peers.savePeriodically(n.lifetime) })
-	n.background.Go(func() { n.peers.watchMembership(n.lifetime) })
+	n.background.Go(func() { n.peerCoordinator.runAdmission(n.lifetime) })
+	n.background.Go(func() { n.peerCoordinator.savePeriodically(n.lifetime) })
+	n.background.Go(func() { n.peerCoordinator.watchMembership(n.lifetime) })
 	n.background.Go(n.watchWrites)
 	n.background.Go(n.watchDisk)
 	n.background.Go(n.watchElections)
-	n.background.Go(func() { n.leadership.run(leaderCh) })
+	n.background.Go(func() { n.dutyRunner.run(leaderCh) })
 	n.background.Go(n.runSnapshots)
 	for range maxBatchesInFlight {
 		n.background.Go(n.batcher.runWorker)
@@ -238,8 +240,9 @@ func (n *Node) campaignNow() {
 // applying, or a failed write. Nothing more is applied after that, and the program must exit.
 func (n *Node) FatalError() <-chan error { return n.fatalErr }
 
-// markDirIfDiskError makes the next start bypass the page cache if err is a disk failure.
-func (n *Node) markDirIfDiskError(err error) {
+// recordIfDiskError records a write failure in the data directory if err is a disk error. The next start then
+// evicts the directory's files from the page cache, which may hold data that never reached the disk.
+func (n *Node) recordIfDiskError(err error) {
 	if !disk.IsDiskError(err) {
 		return
 	}
@@ -253,7 +256,7 @@ func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
 		n.log.Error("queue node failed", "err", err)
 		n.fatalErr <- err
-		n.markDirIfDiskError(err)
+		n.recordIfDiskError(err)
 	})
 }
 
@@ -273,15 +276,15 @@ func (n *Node) stop(ctx context.Context) error {
 	if transferErr != nil {
 		n.log.Warn("stopping without transferring leadership", "err", transferErr)
 	}
-	n.leadership.close()
+	n.dutyRunner.close()
 	n.cancelLifetime()
 	n.store.StopRetrying() // a write that waits for disk space now fails
 	err := n.raft.Shutdown().Error()
 	n.batcher.abandonInFlight()
 	n.background.Wait()
-	n.peers.saveRecords() // saves what this node remembers of the other members
+	n.peerCoordinator.saveRecords() // saves what this node remembers of the other members
 	err = errors.Join(err, n.network.Close(), n.store.Close(), n.diskLog.Close())
-	n.markDirIfDiskError(err)
+	n.recordIfDiskError(err)
 	return err
 }
 
@@ -294,7 +297,7 @@ func (n *Node) View(read func(*fsm.Machine)) { n.applier.readMachine(read) }
 func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayload(seq) }
 
 // LogStats returns what this node has written to its log since it started.
-func (n *Node) LogStats() LogStats { return n.countedLog.Stats() }
+func (n *Node) LogStats() LogStats { return n.writeStatsLog.Stats() }
 
 // StateFileSize returns the size of the state file and the free space within it, in bytes.
 func (n *Node) StateFileSize() (fileBytes, freeBytes int64) { return n.applier.store.FileSize() }
@@ -318,4 +321,4 @@ func (n *Node) OnChange(f func(index uint64, changes []fsm.Change)) { n.applier.
 // OnLeading registers a function that runs in its own goroutine each time this node has become leader and
 // applied everything committed before. Its context is canceled when leadership ends, or when the node's wall
 // clock jumps or disagrees with that of most voters. The next run of f, and Stop, wait for it to return.
-func (n *Node) OnLeading(f func(ctx context.Context)) { n.leadership.addDuty(f) }
+func (n *Node) OnLeading(f func(ctx context.Context)) { n.dutyRunner.addDuty(f) }

@@ -105,7 +105,7 @@ func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.diskL
 
 // describeLog fills in the report's term, vote, log range, snapshots and membership, and the size of the call
 // payloads that are stored only in the log.
-func (d *offlineDir) describeLog(r *Report) (err error) {
+func (d *offlineDir) describeLog(r *DataDirReport) (err error) {
 	r.LogPayloadBytes = d.store.ReferencedBytes()
 	if r.Term, err = zeroIfNotFound(d.checksummedLog.GetUint64(keyCurrentTerm)); err != nil {
 		return fmt.Errorf("reading the term: %w", err)

@@ -38,7 +38,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	firstReferencedIndex, referencedBytes, err := n.store.OldestReference()
+	firstReferencedIndex, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
 	if firstIndex, _ := n.diskLog.FirstIndex(); err != nil || referencedBytes != calls*payloadBytes ||
 		firstIndex != firstReferencedIndex {
 		t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v",
@@ -71,7 +71,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if firstIndex, err := n.diskLog.FirstIndex(); err != nil || firstIndex < firstReferencedIndex+calls/2 {
 		t.Errorf("the log is kept from entry %d on for two payloads: %v", firstIndex, err)
 	}
-	if _, referencedBytes, err := n.store.OldestReference(); err != nil || referencedBytes > payloadBytes {
+	if _, referencedBytes, err := n.store.FirstReferenceAndTotalBytes(); err != nil || referencedBytes > payloadBytes {
 		t.Errorf("%d bytes are referred to: %v", referencedBytes, err)
 	}
 	checkPayloads(n, 1, calls)

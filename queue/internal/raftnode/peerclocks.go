@@ -79,18 +79,21 @@ func (c *peerClocks) hasJumped(name string, unixMs int64) bool {
 	return hasSample && !clocksAgree(sample.offset(time.UnixMilli(unixMs)), 0)
 }
 
-// clockVerdict says which members' clocks this node trusts. A clock is trusted if it agrees with those of a
-// majority of voters; see findSkewedClocks. Only a node with a trusted clock may lead.
+// clockVerdict says which members' clocks this node trusts. A clock is trusted if it agrees with a majority
+// of voters, or with the reference clock, which findSkewedClocks picks among the voters even if no majority
+// agrees. Only a node with a trusted clock may lead.
 type clockVerdict struct {
-	skewed             map[string]time.Duration // untrusted members, with their distance from a trusted clock
-	hasQuorumOfSamples bool                     // the clocks of a majority of voters are known
-	hasTrustedMajority bool                     // a majority of voters is trusted
-	eligibleSuccessors []string                 // other voters that are reachable and trusted
+	// untrustedOffsets holds, for each untrusted member, how far its clock is ahead of the reference clock
+	// (negative if it is behind).
+	untrustedOffsets   map[string]time.Duration
+	hasQuorumOfSamples bool     // the clocks of a majority of voters are known
+	hasTrustedMajority bool     // a majority of voters is trusted
+	eligibleSuccessors []string // other voters that are reachable and trusted
 }
 
 // allowsLeader reports whether the named node may lead.
 func (v clockVerdict) allowsLeader(name string) bool {
-	return v.hasQuorumOfSamples && v.skewed[name] == 0
+	return v.hasQuorumOfSamples && v.untrustedOffsets[name] == 0
 }
 
 // compareClocks compares the clocks of the reachable members. If they include no majority of voters, it also
@@ -103,11 +106,11 @@ func (n *Node) compareClocks() clockVerdict {
 	wallNow := n.config.Clock()
 	var reachable, unreachable []clockReading
 	voterCount := 0
-	for _, server := range n.peers.currentServers() {
+	for _, server := range n.peerCoordinator.currentServers() {
 		if server.Voter {
 			voterCount++
 		}
-		sample, hasSample := n.peers.clocks.get(server.Name)
+		sample, hasSample := n.peerCoordinator.clocks.get(server.Name)
 		reading := clockReading{name: server.Name, isVoter: server.Voter, offset: sample.offset(wallNow)}
 		switch {
 		case server.Name == n.config.Name, sample.reachable:
@@ -120,11 +123,11 @@ func (n *Node) compareClocks() clockVerdict {
 	if countVoters(readings, nil) < quorumSize {
 		readings = append(readings, unreachable...)
 	}
-	v := clockVerdict{skewed: findSkewedClocks(readings, quorumSize, time.UnixMilli(stateUnixMs).Sub(wallNow))}
+	v := clockVerdict{untrustedOffsets: findSkewedClocks(readings, quorumSize, time.UnixMilli(stateUnixMs).Sub(wallNow))}
 	v.hasQuorumOfSamples = countVoters(readings, nil) >= quorumSize
-	v.hasTrustedMajority = countVoters(readings, v.skewed) >= quorumSize
+	v.hasTrustedMajority = countVoters(readings, v.untrustedOffsets) >= quorumSize
 	for _, r := range reachable {
-		if r.isVoter && r.name != n.config.Name && v.skewed[r.name] == 0 {
+		if r.isVoter && r.name != n.config.Name && v.untrustedOffsets[r.name] == 0 {
 			v.eligibleSuccessors = append(v.eligibleSuccessors, r.name)
 		}
 	}
@@ -143,11 +146,13 @@ func countVoters(readings []clockReading, excluded map[string]time.Duration) (n 
 }
 
 // SkewedClocks returns the members, this node included, whose clocks keep them from leading. The value is how far the
-// member's clock is ahead of a trusted one.
-func (n *Node) SkewedClocks() map[string]time.Duration { return n.compareClocks().skewed }
+// member's clock is ahead of the reference clock (see findSkewedClocks).
+func (n *Node) SkewedClocks() map[string]time.Duration { return n.compareClocks().untrustedOffsets }
 
 // exchangeStatus sends this node's status to a member, and samples the member's clock from the response.
-func (p *peers) exchangeStatus(name string, ownStatus admission.Status) (peerStatus admission.Status, err error) {
+func (p *peerCoordinator) exchangeStatus(
+	name string, ownStatus admission.Status,
+) (peerStatus admission.Status, err error) {
 	address, err := p.node.addresses.ServerAddr(raft.ServerID(name))
 	if err != nil {
 		return peerStatus, err
@@ -163,7 +168,7 @@ func (p *peers) exchangeStatus(name string, ownStatus admission.Status) (peerSta
 }
 
 // sampleClocks samples the clocks of all other voters now. It waits for at most an election timeout.
-func (p *peers) sampleClocks(ctx context.Context) {
+func (p *peerCoordinator) sampleClocks(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.node.config.ElectionTimeout)
 	defer cancel()
 	others, _ := p.otherVoters()

@@ -25,7 +25,7 @@ const (
 	// admitted (allowed to vote). statusPollFilter skips polls while nothing changes.
 	statusInterval          = time.Second
 	admissionStatusInterval = 50 * time.Millisecond
-	// The membership is rechecked when peers.recheckMembership is signaled, and otherwise every
+	// The membership is rechecked when peerCoordinator.recheckMembership is signaled, and otherwise every
 	// membershipResyncInterval. Checks are at least minMembershipCheckInterval apart.
 	minMembershipCheckInterval = 100 * time.Millisecond
 	membershipResyncInterval   = time.Second
@@ -38,10 +38,10 @@ const (
 	peersFile = "peers"
 )
 
-// peers exchanges status reports with the other members. It feeds them to package admission, which decides
+// peerCoordinator exchanges status reports with the other members. It feeds them to package admission, which decides
 // whether this node's data directory can be trusted enough for the node to vote, and carries out the
 // resulting decisions. The membership comes from addressResolver.currentMembers.
-type peers struct {
+type peerCoordinator struct {
 	node       *Node
 	contacts   contactTimes
 	pollFilter statusPollFilter
@@ -65,8 +65,8 @@ type peers struct {
 // report it can read version 3, the last one before calls identified their caller.
 const oldestEncoding = raftcmd.VersionWithCaller - 1
 
-func newPeers(n *Node) *peers {
-	p := &peers{
+func newPeerCoordinator(n *Node) *peerCoordinator {
+	p := &peerCoordinator{
 		node: n, recheckMembership: notify.NewSignal(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir},
 	}
 	raw, err := os.ReadFile(p.filePath())
@@ -81,7 +81,7 @@ func newPeers(n *Node) *peers {
 }
 
 // currentServers returns all members, including this node.
-func (p *peers) currentServers() []admission.Server {
+func (p *peerCoordinator) currentServers() []admission.Server {
 	members := p.node.addresses.currentMembers()
 	servers := make([]admission.Server, len(members))
 	for i, m := range members {
@@ -92,7 +92,7 @@ func (p *peers) currentServers() []admission.Server {
 
 // withAdmission calls f with the admission state locked and its membership up to date. Every message from a
 // leader passes through here, so this is also where a follower notices membership changes.
-func (p *peers) withAdmission(f func(adm *admission.Node)) {
+func (p *peerCoordinator) withAdmission(f func(adm *admission.Node)) {
 	servers := p.currentServers()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,26 +104,26 @@ func (p *peers) withAdmission(f func(adm *admission.Node)) {
 }
 
 // admissionState returns this node's admission state.
-func (p *peers) admissionState() admission.State {
+func (p *peerCoordinator) admissionState() admission.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.admission.State
 }
 
-func (p *peers) setAdmissionState(s admission.State) {
+func (p *peerCoordinator) setAdmissionState(s admission.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.admission.SetState(s)
 }
 
 // otherVoters returns the names of the other voters and the quorum size.
-func (p *peers) otherVoters() (others []string, quorumSize int) {
+func (p *peerCoordinator) otherVoters() (others []string, quorumSize int) {
 	p.withAdmission(func(adm *admission.Node) { others, quorumSize = adm.OtherVoters(), adm.QuorumSize() })
 	return others, quorumSize
 }
 
 // setMembers updates the membership and the versions that all members can read.
-func (p *peers) setMembers(servers []admission.Server) {
+func (p *peerCoordinator) setMembers(servers []admission.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastServers = servers
@@ -132,7 +132,7 @@ func (p *peers) setMembers(servers []admission.Server) {
 }
 
 // updateCommonVersions recomputes the encoding and kinds that all members can read. The caller holds mu.
-func (p *peers) updateCommonVersions() {
+func (p *peerCoordinator) updateCommonVersions() {
 	commonEncoding, commonKindVersions := byte(raftcmd.Version), kindVersions()
 	for _, peer := range p.admission.Peers {
 		commonEncoding = min(commonEncoding, max(peer.EncodingVersion, oldestEncoding))
@@ -145,13 +145,13 @@ func (p *peers) updateCommonVersions() {
 // CommonEncoding returns the newest command encoding that every member can read. For a member that is down,
 // its last report is used. An entry in a newer encoding would stop the members that cannot read it.
 func (n *Node) CommonEncoding() byte {
-	return max(byte(n.peers.commonEncoding.Load()), oldestEncoding)
+	return max(byte(n.peerCoordinator.commonEncoding.Load()), oldestEncoding)
 }
 
-func (p *peers) filePath() string { return filepath.Join(p.node.config.Dir, peersFile) }
+func (p *peerCoordinator) filePath() string { return filepath.Join(p.node.config.Dir, peersFile) }
 
 // ownStatus returns the status that this node reports to its peers.
-func (p *peers) ownStatus() admission.Status {
+func (p *peerCoordinator) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
 	// Incarnation is a random ID that changes with each start of the process.
@@ -163,7 +163,7 @@ func (p *peers) ownStatus() admission.Status {
 	}
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
 	// r is nil until Raft is running.
-	if r := n.addresses.raft.Load(); r != nil {
+	if r := n.addresses.raftInstance.Load(); r != nil {
 		s.Progress = admission.Progress{Term: r.CurrentTerm(), CommitIndex: r.CommitIndex()}
 	}
 	return s
@@ -172,7 +172,7 @@ func (p *peers) ownStatus() admission.Status {
 // handleStatusRequest records a peer's status and responds with this node's. Statuses travel in pre-vote
 // messages for term 0, which Raft itself never sends, so nodes need no second protocol. The header's Addr
 // field carries the status as JSON.
-func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
+func (p *peerCoordinator) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
 	ownStatus := p.ownStatus()
 	// Tell the requester its role, such as voter, in this node's latest membership.
 	ownStatus.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
@@ -207,7 +207,7 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 }
 
 // watchMembership keeps one polling goroutine running for each other member, until ctx is done.
-func (p *peers) watchMembership(ctx context.Context) {
+func (p *peerCoordinator) watchMembership(ctx context.Context) {
 	pollers := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -270,7 +270,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 
 // queryRejectedLeader asks a leader whose messages this node rejects for its cluster ID and for this node's
 // role in that cluster. It returns true if the request failed and should be retried.
-func (p *peers) queryRejectedLeader() (retry bool) {
+func (p *peerCoordinator) queryRejectedLeader() (retry bool) {
 	leader := p.node.gate.nodeToQuery.Load()
 	if leader == nil {
 		return false
@@ -310,7 +310,7 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 }
 
 // pollPeer polls one peer's status until ctx is done.
-func (p *peers) pollPeer(ctx context.Context, name string) {
+func (p *peerCoordinator) pollPeer(ctx context.Context, name string) {
 	for {
 		if err := p.pollPeerOnce(name); err != nil && ctx.Err() == nil {
 			p.node.log.Debug("status request failed", "peer", name, "err", err)
@@ -328,7 +328,7 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 }
 
 // requestStatus sends ownStatus to m, which need not be a known member, and returns m's status.
-func (p *peers) requestStatus(m Member, ownStatus admission.Status) (peerStatus admission.Status, err error) {
+func (p *peerCoordinator) requestStatus(m Member, ownStatus admission.Status) (peerStatus admission.Status, err error) {
 	header := p.node.gate.rpcHeader()
 	header.Addr, _ = json.Marshal(ownStatus) // cannot fail with these fields
 	var response raft.RequestPreVoteResponse
@@ -343,7 +343,7 @@ func (p *peers) requestStatus(m Member, ownStatus admission.Status) (peerStatus 
 	return peerStatus, nil
 }
 
-func (p *peers) pollPeerOnce(name string) error {
+func (p *peerCoordinator) pollPeerOnce(name string) error {
 	ownStatus := p.ownStatus()
 	if p.pollFilter.canSkip(p.node.config.Name, name, time.Now(), ownStatus) {
 		return nil
@@ -390,17 +390,17 @@ func (p *peers) pollPeerOnce(name string) error {
 
 // countOtherVoters returns the number of other members that are voters in the Raft configuration, admitted or
 // not, and for which match returns true.
-func (p *peers) countOtherVoters(match func(*admission.Peer) bool) (n int) {
+func (p *peerCoordinator) countOtherVoters(match func(*admission.Peer) bool) (n int) {
 	p.withAdmission(func(adm *admission.Node) { n = adm.CountOtherVoters(match) })
 	return n
 }
 
 // hasVoterWithSpace reports whether another voter is a candidate for leadership; see voterWithMostSpace.
-func (p *peers) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
+func (p *peerCoordinator) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
 
 // voterWithMostSpace returns the other voter with the lowest disk usage among those whose clock allows them
 // to lead. It returns "" if none is below the level at which leadership is transferred.
-func (p *peers) voterWithMostSpace() (name string) {
+func (p *peerCoordinator) voterWithMostSpace() (name string) {
 	// The search starts above any possible disk usage.
 	lowestUsedPercent, skewedClocks := 101.0, p.node.SkewedClocks()
 	p.withAdmission(func(adm *admission.Node) {
@@ -422,7 +422,7 @@ func (p *peers) voterWithMostSpace() (name string) {
 // diskLevelBlocksQuorum reports whether so many other voters' disks have reached this usage level that the
 // remaining voters are no majority. It assumes that this node is below the level, so callers check the local
 // disk first.
-func (p *peers) diskLevelBlocksQuorum(level disk.Level) bool {
+func (p *peerCoordinator) diskLevelBlocksQuorum(level disk.Level) bool {
 	others, quorumSize := p.otherVoters()
 	votersAtLevel := p.countOtherVoters(func(peer *admission.Peer) bool {
 		return peer.HasResponded && disk.Level(peer.LastStatus.DiskLevel) >= level
@@ -431,7 +431,7 @@ func (p *peers) diskLevelBlocksQuorum(level disk.Level) bool {
 }
 
 // savePeriodically saves the peer records and the cluster ID until ctx is done.
-func (p *peers) savePeriodically(ctx context.Context) {
+func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 	tick := notify.NewTicker(peerSaveInterval)
 	defer tick.Stop()
 	for {
@@ -449,7 +449,7 @@ func (p *peers) savePeriodically(ctx context.Context) {
 }
 
 // saveRecords writes the peer records to peersFile if they have changed.
-func (p *peers) saveRecords() {
+func (p *peerCoordinator) saveRecords() {
 	p.mu.Lock()
 	changed, records := p.admission.HasUnsavedRecords, p.admission.PeerRecords()
 	p.admission.HasUnsavedRecords = false
@@ -468,10 +468,10 @@ func (p *peers) saveRecords() {
 
 // ClockSkews returns, for each peer that has responded, how far its clock is ahead of this node's.
 func (n *Node) ClockSkews() map[string]time.Duration {
-	n.peers.mu.Lock()
-	defer n.peers.mu.Unlock()
+	n.peerCoordinator.mu.Lock()
+	defer n.peerCoordinator.mu.Unlock()
 	skews := map[string]time.Duration{}
-	for name, peer := range n.peers.admission.Peers {
+	for name, peer := range n.peerCoordinator.admission.Peers {
 		if peer.HasResponded {
 			skews[name] = peer.ClockSkew
 		}

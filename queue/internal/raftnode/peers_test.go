@@ -72,12 +72,12 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 		})
 	}
 	// Admitted means that the node's data directory is verified and that it may vote.
-	waitForAllNodes("member", func(n *Node) bool { return n.peers.admissionState() == admission.Admitted })
+	waitForAllNodes("member", func(n *Node) bool { return n.peerCoordinator.admissionState() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
 	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 	// ClockSkews has one entry for each peer that has responded.
 	waitForAllNodes("answers of both others", func(n *Node) bool {
-		return n.peers.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
+		return n.peerCoordinator.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
 	})
 	addAndRemoveMember()
 }

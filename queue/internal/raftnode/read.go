@@ -58,7 +58,7 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 // the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
 func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter time.Time) error {
 	// neededConfirmations starts as the quorum size.
-	otherVoters, neededConfirmations := n.peers.otherVoters()
+	otherVoters, neededConfirmations := n.peerCoordinator.otherVoters()
 	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
 		neededConfirmations-- // this node confirms itself
 	}
@@ -80,7 +80,7 @@ func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter tim
 // which the node then serves requests.
 func (n *Node) awaitServingPeriod(ctx context.Context) (*servingPeriod, error) {
 	for {
-		period, changed := n.leadership.currentPeriod()
+		period, changed := n.dutyRunner.currentPeriod()
 		if !n.IsLeader() {
 			return nil, n.notLeaderError()
 		}
@@ -116,7 +116,7 @@ func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate
 
 // IsServingAsLeader reports whether this node is the leader and has applied everything committed before its term.
 func (n *Node) IsServingAsLeader() bool {
-	period, _ := n.leadership.currentPeriod()
+	period, _ := n.dutyRunner.currentPeriod()
 	return period != nil
 }
 
@@ -152,7 +152,7 @@ const minLeaderContactTimeout = 3 * time.Second
 // LeaderContactTimeout returns the TimeSinceLeaderContact above which a follower counts as having lost its
 // leader. It allows for two heartbeats, whose interval grows with the election timeout.
 func (n *Node) LeaderContactTimeout() time.Duration {
-	return max(minLeaderContactTimeout, 2*n.transport.Pacer.Interval())
+	return max(minLeaderContactTimeout, 2*n.transport.Pacer.TickInterval())
 }
 
 // Name returns the name of this node.

@@ -36,7 +36,7 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	if _, _, err := dataDir.checksummedLog.Verify(dataDir.snapshots); err != nil {
 		return nil, fmt.Errorf("reading the raft log: %w", err)
 	}
-	var report Report
+	var report DataDirReport
 	if err := dataDir.describeLog(&report); err != nil {
 		return nil, err
 	}

@@ -125,7 +125,7 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	var maxAppendBytes, maxAppendEntries atomic.Int64
 	c := newCluster(t, 3, func(config *Config) {
-		config.wrapLogFile = func(f logstore.File) logstore.File {
+		config.wrapLogFile = func(f logstore.LogAndStableStore) logstore.LogAndStableStore {
 			return measuredFile{f, &maxAppendBytes, &maxAppendEntries}
 		}
 	})
@@ -155,7 +155,7 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 // measuredFile records the largest append in bytes and in entries. A follower stores each request in one
 // append.
 type measuredFile struct {
-	logstore.File
+	logstore.LogAndStableStore
 	maxAppendBytes, maxAppendEntries *atomic.Int64
 }
 
@@ -166,5 +166,5 @@ func (m measuredFile) StoreLogs(logs []*raft.Log) error {
 	}
 	m.maxAppendBytes.Store(max(m.maxAppendBytes.Load(), bytes))
 	m.maxAppendEntries.Store(max(m.maxAppendEntries.Load(), int64(len(logs))))
-	return m.File.StoreLogs(logs)
+	return m.LogAndStableStore.StoreLogs(logs)
 }

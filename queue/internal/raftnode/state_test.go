@@ -63,7 +63,7 @@ func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing
 	if err := os.Rename(filepath.Join(dir, "state"), movedStateDir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrBehindLog) {
+	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLogGap) {
 		t.Fatalf("without its state: %v", err)
 	}
 	record, err := os.ReadFile(filepath.Join(dir, logstore.SnapshotFile))

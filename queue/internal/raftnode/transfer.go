@@ -43,7 +43,7 @@ func (n *Node) transferLeadership(ctx context.Context, target string) error {
 	// A leader whose clock is wrong gives up the leadership. Raft does not know about clocks and might pick
 	// such a node, so if there is one, name a successor whose clock is right.
 	if target == "" {
-		if clocks := n.compareClocks(); len(clocks.skewed) > 0 && len(clocks.eligibleSuccessors) > 0 {
+		if clocks := n.compareClocks(); len(clocks.untrustedOffsets) > 0 && len(clocks.eligibleSuccessors) > 0 {
 			target = clocks.eligibleSuccessors[0]
 		}
 	}

@@ -47,20 +47,20 @@ type Membership struct {
 	SinceLeaderContact time.Duration // negative if the leader was never heard from
 }
 
-// ChangeKind is the type of a membership change.
-type ChangeKind uint8
+// MembershipChangeKind is the type of a membership change.
+type MembershipChangeKind uint8
 
-// Values of ChangeKind.
+// Values of MembershipChangeKind.
 const (
-	AddNonvoter    ChangeKind = 1 + iota // add a member that does not vote yet
-	PromoteToVoter                       // give a non-voter its vote
+	AddNonvoter    MembershipChangeKind = 1 + iota // add a member that does not vote yet
+	PromoteToVoter                                 // give a non-voter its vote
 	RemoveMember
 )
 
-// Change is a membership change. It applies only if Version still equals the current Membership.Version.
+// MembershipChange is a membership change. It applies only if Version still equals the current Membership.Version.
 // PromoteToVoter and RemoveMember need only the member's name.
-type Change struct {
-	Kind    ChangeKind
+type MembershipChange struct {
+	Kind    MembershipChangeKind
 	Member  *wire.Member
 	Version uint64
 }
@@ -76,7 +76,7 @@ type Snapshot struct {
 // or ErrMembershipChanged.
 type Cluster interface {
 	Membership() Membership
-	ChangeMembership(ctx context.Context, c Change) error
+	ChangeMembership(ctx context.Context, c MembershipChange) error
 	// TransferTo transfers the leadership to the named voter or, if name is empty, to the most up-to-date
 	// one.
 	TransferTo(ctx context.Context, name string) error
@@ -84,8 +84,8 @@ type Cluster interface {
 	Backup(ctx context.Context) (*Snapshot, error)
 }
 
-// Peers queries other queue nodes.
-type Peers interface {
+// PeerClient queries other queue nodes.
+type PeerClient interface {
 	// Cluster returns the cluster status (leader, members and log indexes) as the node at an API address sees
 	// it.
 	Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error)
@@ -96,9 +96,9 @@ type AdminConfig struct {
 	Name string // this node's name
 	// Node gives access to this node's replicated state. Its method Node.Cluster, which is unrelated to the
 	// Cluster field below, returns the leader, members and log indexes as this node sees them.
-	Node    Node
-	Cluster Cluster
-	Peers   Peers
+	Node       Node
+	Cluster    Cluster
+	PeerClient PeerClient
 	// NotLeader returns the error that redirects a client to the leader.
 	NotLeader func() error
 	Version   string // the program's version
@@ -165,7 +165,9 @@ func (a *Admin) AddMember(
 		return nil, connect.NewError(connect.CodeFailedPrecondition,
 			fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
 	}
-	return a.applyChange(ctx, Change{Kind: AddNonvoter, Member: requested, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, MembershipChange{
+		Kind: AddNonvoter, Member: requested, Version: r.Msg.GetConfigurationVersion(),
+	})
 }
 
 func validateMember(m *wire.Member) error {
@@ -200,7 +202,9 @@ func (a *Admin) PromoteMember(
 	if err := a.checkCaughtUp(ctx, member); err != nil {
 		return nil, connect.NewError(connect.CodeUnavailable, err)
 	}
-	return a.applyChange(ctx, Change{Kind: PromoteToVoter, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, MembershipChange{
+		Kind: PromoteToVoter, Member: member, Version: r.Msg.GetConfigurationVersion(),
+	})
 }
 
 // checkCaughtUp returns an error unless member keeps up with the log. It polls the member itself, because the
@@ -237,7 +241,7 @@ func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 func (a *Admin) queryMember(ctx context.Context, member *wire.Member) (*wire.ClusterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
-	status, err := a.config.Peers.Cluster(ctx, member.GetApiAddress())
+	status, err := a.config.PeerClient.Cluster(ctx, member.GetApiAddress())
 	if err != nil {
 		return nil, err
 	}
@@ -269,7 +273,9 @@ func (a *Admin) RemoveMember(
 			return nil, connect.NewError(connect.CodeFailedPrecondition, err)
 		}
 	}
-	return a.applyChange(ctx, Change{Kind: RemoveMember, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, MembershipChange{
+		Kind: RemoveMember, Member: member, Version: r.Msg.GetConfigurationVersion(),
+	})
 }
 
 // checkQuorumWithout returns an error if the voters other than excludedName have no live majority.
@@ -357,7 +363,7 @@ func (a *Admin) Backup(
 	return out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_End{End: &wire.BackupEnd{Sha256: hasher.Sum(nil)}}})
 }
 
-func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wire.ChangeResponse], error) {
+func (a *Admin) applyChange(ctx context.Context, c MembershipChange) (*connect.Response[wire.ChangeResponse], error) {
 	if c.Version == 0 {
 		return nil, connect.NewError(connect.CodeInvalidArgument,
 			errors.New("configuration_version is needed: a change says what it was decided on"))
@@ -400,6 +406,6 @@ func (a *Admin) toRPCError(err error) error {
 }
 
 // String returns the name of the kind, for logs.
-func (k ChangeKind) String() string {
+func (k MembershipChangeKind) String() string {
 	return [...]string{"", "add", "promote", "remove"}[k]
 }

@@ -32,7 +32,7 @@ func (l leaderAPI) ListUnfinished(
 		// StoredNameFromPublic converts the function name that clients use to the one under which calls are
 		// stored; they can differ by a namespace. Seq numbers calls in the order of their acceptance.
 		selection.Function, selection.AfterSeq = l.config.Names.StoredNameFromPublic(m, selection.Function), cursorCall.Seq
-		return m.Select(selection, pageSize(page.Limit)), true
+		return m.SelectCalls(selection, pageSize(page.Limit)), true
 	})
 }
 
@@ -88,7 +88,7 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 				selection.Function = l.config.Names.StoredNameFromPublic(m, function)
 				selection.AfterSeq, selection.MaxSeq = cursorCall.Seq, m.LastSeq()
 			}
-			batch = m.Select(selection, limit)
+			batch = m.SelectCalls(selection, limit)
 		})
 		if len(batch) == 0 {
 			return 0, false, nil

@@ -34,10 +34,10 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
-	// Prepare returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
+	// PrepareWrite returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
 	// validate the write, it runs the callback, whose read barrier waits until all committed entries are
 	// applied.
-	write, refusal, err := su.server.data.Prepare(r, func() error {
+	write, refusal, err := su.server.data.PrepareWrite(r, func() error {
 		if su.readBarrierDone { // all writes of the batch arrived before the first barrier, so one is enough
 			return nil
 		}

@@ -115,9 +115,9 @@ type Dispatcher interface {
 	Demand() (*wire.DemandReport, error)
 	// IsIdle reports whether this node is the leader and no function has unfinished calls.
 	IsIdle() bool
-	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
+	// TryReserveDirectGrant reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
 	// nil if the call has to wait in the queue. Every reservation must be passed to CompleteReservation.
-	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
+	TryReserveDirectGrant(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
 	// CompleteReservation ends a reservation. granted is the result of the command that starts the attempt,
 	// or nil if that was not committed. If the attempt has started, it returns the grant, the message that
 	// assigns the attempt to the edge.
@@ -168,7 +168,7 @@ type Server struct {
 	data    *dataapi.Service
 
 	scheduleDueTimes dueTimeCache
-	workerWatchers   workerWatchers
+	workerWatchState workerWatchState
 	workerNames      workerNameTracker
 }
 

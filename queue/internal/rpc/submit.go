@@ -271,7 +271,8 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first
 	// attempt itself, and 0 otherwise.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if reservation := su.server.config.Dispatcher.Reserve(id, storedName, a.GetRunSession()); reservation != nil {
+		if reservation := su.server.config.Dispatcher.TryReserveDirectGrant(id, storedName,
+			a.GetRunSession()); reservation != nil {
 			su.addCommand(reservation.GrantCommand(), commandOrigin{firstOp: opIndex, reservation: reservation})
 		}
 	}

@@ -121,7 +121,7 @@ func (s *Server) deleteExpiredNames(ctx context.Context) {
 	defer s.workerNames.setOwnersOverQuota(nil)
 	for ctx.Err() == nil {
 		// changed is closed when the registered workers next change.
-		changed, _ := s.workerWatchers.nextChange()
+		changed, _ := s.workerWatchState.nextChange()
 		var toDelete []string
 		var ownersOverQuota map[string]bool
 		var rescan <-chan time.Time
@@ -131,7 +131,7 @@ func (s *Server) deleteExpiredNames(ctx context.Context) {
 			}
 			toDelete = workerfsm.ExpiredNames(m, time.Now().UnixMilli())
 			var toEvict []string
-			toEvict, ownersOverQuota = workerfsm.Evictions(m, s.config.MaxUnusedWorkerNames)
+			toEvict, ownersOverQuota = workerfsm.NamesToEvict(m, s.config.MaxUnusedWorkerNames)
 			toDelete = append(toDelete, toEvict...)
 		})
 		s.workerNames.setOwnersOverQuota(ownersOverQuota)

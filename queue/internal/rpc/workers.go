@@ -39,7 +39,7 @@ func (s *Server) ChangeWorkers(
 	if len(change.GetJoins()) > 0 {
 		// New workers are accepted only while a scaler polls for them. Wait briefly in case it is between two
 		// polls.
-		plan.homeNamespace, plan.scalerIsWatching = s.workerWatchers.awaitWatcher(ctx)
+		plan.homeNamespace, plan.scalerIsWatching = s.workerWatchState.awaitWatcher(ctx)
 	}
 	s.config.Node.View(func(m *fsm.Machine) { plan.build(m, change) })
 	if len(plan.commands) > 0 {

@@ -21,24 +21,27 @@ const (
 	nameExpiryInterval = 5 * time.Second
 )
 
-// workerWatchers tracks the scalers that long-poll WatchWorkers, and broadcasts changes to them and to the
-// leader's own loops. The zero value is ready to use.
+// workerWatchState is the state shared by the WatchWorkers long polls of scalers and by the leader's loops
+// that clean up workers. It wakes both when it or the worker registry changes. The zero value is ready to
+// use.
 //
 // A worker is a process that connects to an edge to receive calls, instead of being started by an
 // orchestrator. A worker name is the name of a function that workers serve. It outlives its last worker until
 // it expires.
-type workerWatchers struct {
-	mu                sync.Mutex
-	activeWatches     int
-	lastResponseAt    time.Time     // when the last watch returned
-	slimfaasNamespace string        // the namespace of SlimFaas, as reported by scalers
-	changed           chan struct{} // closed on the next change; nil if there is no waiter
-	isLeader          bool
-	isStopping        bool
+type workerWatchState struct {
+	mu            sync.Mutex
+	activeWatches int
+	// reconnectGraceStart is when a watch last returned without being canceled. Its scaler is expected to
+	// poll again, and counts as watching for another maxWatchReconnectDelay.
+	reconnectGraceStart time.Time
+	slimfaasNamespace   string        // the namespace of SlimFaas, as reported by scalers
+	changed             chan struct{} // closed on the next change; nil if there is no waiter
+	isLeader            bool
+	isStopping          bool
 }
 
 // updateAndNotify calls f with the lock held, and then wakes all waiters.
-func (w *workerWatchers) updateAndNotify(f func()) {
+func (w *workerWatchState) updateAndNotify(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
@@ -49,7 +52,7 @@ func (w *workerWatchers) updateAndNotify(f func()) {
 }
 
 // nextChange returns a channel that is closed on the next change, and whether this node still serves watches.
-func (w *workerWatchers) nextChange() (changed <-chan struct{}, isServing bool) {
+func (w *workerWatchState) nextChange() (changed <-chan struct{}, isServing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.changed == nil {
@@ -60,14 +63,14 @@ func (w *workerWatchers) nextChange() (changed <-chan struct{}, isServing bool) 
 
 // awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchReconnectDelay for one. It
 // also returns the namespace of SlimFaas, as last reported by a scaler.
-func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, isWatching bool) {
+func (w *workerWatchState) awaitWatcher(ctx context.Context) (namespace string, isWatching bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWatchReconnectDelay)
 	defer cancel()
 	for {
 		changed, _ := w.nextChange()
 		w.mu.Lock()
 		namespace = w.slimfaasNamespace
-		isWatching = w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
+		isWatching = w.activeWatches > 0 || time.Since(w.reconnectGraceStart) < maxWatchReconnectDelay
 		w.mu.Unlock()
 		if isWatching {
 			return namespace, true
@@ -80,23 +83,24 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, is
 	}
 }
 
-// NotifyWorkerWatchers wakes the watches and the leader's loops if changes affect workers or sessions.
+// NotifyWorkerChanges wakes the watches and the leader's loops if changes affect workers or sessions.
 // Sessions matter because a worker is orphaned when its edge's session ends. Register it with the node's
 // OnChange.
-func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
+func (s *Server) NotifyWorkerChanges(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
 		// TopicKind marks a change in a kind, a pluggable state machine. The worker registry is one of them.
 		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number {
-			s.workerWatchers.updateAndNotify(func() {})
+			s.workerWatchState.updateAndNotify(func() {})
 			return
 		}
 	}
 }
 
-// Drain ends the watches of scalers. It is called when the node shuts down.
-func (s *Server) Drain() {
-	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.isStopping = true })
+// BeginEndingWorkerWatches makes current and future WatchWorkers calls fail, without waiting for them to
+// return. It is called when the node shuts down.
+func (s *Server) BeginEndingWorkerWatches() {
+	s.workerWatchState.updateAndNotify(func() { s.workerWatchState.isStopping = true })
 }
 
 // ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes a
@@ -105,7 +109,7 @@ func (s *Server) Drain() {
 func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	w := &s.workerWatchers
+	w := &s.workerWatchState
 	w.updateAndNotify(func() { w.isLeader = true })
 	defer w.updateAndNotify(func() { w.isLeader = false })
 	tasks.Go(func() { s.deleteClaimedNames(ctx) })
@@ -137,14 +141,14 @@ func (s *Server) WatchWorkers(
 	if err := (leaderAPI{s}).ReadState(ctx, func(*fsm.Machine) {}); err != nil {
 		return nil, err
 	}
-	w := &s.workerWatchers
+	w := &s.workerWatchState
 	w.updateAndNotify(func() { w.activeWatches, w.slimfaasNamespace = w.activeWatches+1, r.Msg.GetNamespace() })
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.activeWatches--
 		if ctx.Err() == nil { // a scaler that has disconnected will not poll again
-			w.lastResponseAt = time.Now()
+			w.reconnectGraceStart = time.Now()
 		}
 	}()
 	waitMs := min(r.Msg.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))
@@ -161,7 +165,7 @@ func (s *Server) WatchWorkers(
 			// the changes since then.
 			state := fsm.StateOf[*workerfsm.State](m)
 			if r.Msg.GetIncremental() {
-				list = state.Changes(time.Now().UnixMilli(), r.Msg.GetKnown())
+				list = state.ChangesSince(time.Now().UnixMilli(), r.Msg.GetKnown())
 			} else {
 				list = state.List(time.Now().UnixMilli(), r.Msg.GetKnown())
 			}

@@ -343,7 +343,7 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 // entry as the end of the run, so neither can be lost without the other.
 func enqueueCallback(e *fsm.Entry, c *wire.JobCallback) {
 	if len(c.GetId()) == len(raftcmd.ID{}) {
-		e.Accept(raftcmd.Accept{ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
+		e.AcceptCall(raftcmd.Accept{ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
 	}
 }
 

@@ -156,8 +156,7 @@ func TestRequeuedRunKeepsItsPosition(t *testing.T) {
 }
 
 func TestOldRunsAreDeleted(t *testing.T) {
-	// Sequential skips this CPU-heavy test under the race detector.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	fx := newFixture(t)
 	for n := range maxFinishedRuns + 10 {
 		fx.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
@@ -190,7 +189,7 @@ func TestOldRunsAreDeleted(t *testing.T) {
 // After any sequence of commands, the counters must agree with the runs, and a state loaded from the records
 // must equal the original.
 func TestRandomCommandsMatchReloadedState(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		fx := newFixture(t)

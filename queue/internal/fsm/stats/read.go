@@ -31,10 +31,10 @@ func (s *State) HasFunction(name string) bool { return s.functions[name] != nil 
 // SystemResourceUsage returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
 func (s *State) SystemResourceUsage() *wire.StatsUse { return s.meta.GetOwn() }
 
-// Steps returns a function's totals for each step (time bucket) of range r, the hour or week that ends at
+// SumsPerStep returns a function's totals for each step (time bucket) of range r, the hour or week that ends at
 // now, in Unix milliseconds. An empty name sums all functions. availableSinceMs is the time from which data
 // is available.
-func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
+func (s *State) SumsPerStep(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
 	steps, availableSinceMs = make([]Sums, r.stepCount()), now
 	firstStepMs := r.StartMs(now)
 	windowStartMs, windowEndMs := s.observedWindow(r, now)

@@ -83,7 +83,7 @@ func (fx *fixture) reloadState() *State {
 // total sums a function's statistics over all steps (time buckets) of r, the last hour or week. An empty name
 // selects all functions.
 func (fx *fixture) total(name string, r Range) (total Sums) {
-	steps, _ := fx.Steps(name, r, fx.nowMs)
+	steps, _ := fx.SumsPerStep(name, r, fx.nowMs)
 	for _, s := range steps {
 		total.Add(s)
 	}
@@ -134,7 +134,7 @@ func callsEntry(name string, n uint32, seconds float32) *wire.StatsEntry {
 // The totals of each step (time bucket) must match a model that keeps every event and recomputes each step
 // from scratch.
 func TestStepsMatchEventModel(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	// An event has the given replicas during [from, to), in Unix milliseconds. Its calls occur at from.
 	type event struct{ from, to, replicas, calls int64 }
 	for seed := range uint64(20) {
@@ -164,7 +164,7 @@ func TestStepsMatchEventModel(t *testing.T) {
 				}
 			}
 			for stateName, s := range map[string]*State{"running": fx.State, "loaded": fx.reloadState()} {
-				if got, _ := s.Steps("", r, fx.nowMs); !slices.Equal(got, want) {
+				if got, _ := s.SumsPerStep("", r, fx.nowMs); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, stateName, got, want)
 				}
 				if got := s.SleepSummaries("f", r, fx.nowMs)[0].AwakeMs; got != awakeMs {
@@ -261,7 +261,7 @@ func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
 }
 
 func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	fx := newFixture(t)
 	fx.report(1, termStartEntry())
 	for day := range uint32(4) {

@@ -10,7 +10,7 @@ import (
 // maxJournalEntries is the number of changes after which the older half of the journal is dropped.
 const maxJournalEntries = 8192
 
-// journal lists the functions that recent commands changed. Scalers poll Changes to build the function table,
+// journal lists the functions that recent commands changed. Scalers poll ChangesSince to build the function table,
 // and the journal saves them from reading all functions each time a worker registers. A worker is a replica
 // that connects to an edge and registers under a function name.
 //
@@ -66,10 +66,10 @@ func (j *journal) changedSince(revision uint64) map[string]bool {
 // empty state from having revision 0, which a reader passes when it knows none.
 func (s *State) revision() uint64 { return s.hashSum + 1 }
 
-// Changes returns the functions and workers that have changed since knownRevision, with Partial set, or all
+// ChangesSince returns the functions and workers that have changed since knownRevision, with Partial set, or all
 // records if that revision is too old. Unlike List, it includes functions that have been without workers for
 // longer than their retention period, because the scaler drops those itself.
-func (s *State) Changes(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
+func (s *State) ChangesSince(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
 	response := &wire.WatchWorkersResponse{Revision: s.revision(), NowUnixMs: nowUnixMs, Partial: true}
 	if knownRevision == s.revision() {
 		return response

@@ -21,7 +21,7 @@ import (
 // takes that name.
 
 const (
-	// quotaBytesPerName converts the limit on the number of unused names (maxNames in Evictions) into a limit
+	// quotaBytesPerName converts the limit on the number of unused names (maxNames in NamesToEvict) into a limit
 	// on bytes: a quota owner (see QuotaOwner) may keep this many bytes of records for each allowed name.
 	// Most records need about 600 bytes.
 	quotaBytesPerName = 1 << 10
@@ -102,10 +102,10 @@ func (u unusedNameUsage) exceedsQuota(maxNames int) bool {
 	return maxNames > 0 && (u.nameCount > maxNames || u.nameCount > 1 && u.bytes/quotaBytesPerName > maxNames)
 }
 
-// Evictions returns the unused names to delete, oldest first, so that no quota owner keeps more than maxNames
+// NamesToEvict returns the unused names to delete, oldest first, so that no quota owner keeps more than maxNames
 // of them and there is space for new names. A maxNames of 0 means no limit. Names with stored calls are never
 // evicted, and overQuota lists the owners that remain above the limit for that reason.
-func Evictions(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuota map[string]bool) {
+func NamesToEvict(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuota map[string]bool) {
 	s := fsm.StateOf[*State](m)
 	var unusedRecords []*wire.WorkerFunction
 	usageByOwner := map[string]unusedNameUsage{}

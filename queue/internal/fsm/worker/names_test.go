@@ -90,7 +90,7 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 		{3, []string{"old", "older-than-new", "large-1"}, false},
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
-		evict, overQuota := Evictions(fx.machine, c.maxNames)
+		evict, overQuota := NamesToEvict(fx.machine, c.maxNames)
 		if !slices.Equal(evict, c.wantEvicted) || overQuota["key:a"] != c.wantOverQuota || overQuota["key:b"] ||
 			overQuota["namespace:team"] {
 			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.wantEvicted, c.wantOverQuota)
@@ -109,14 +109,14 @@ func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 	if result := fx.applyWorkerCommand(join); result.Code != fsm.Full {
 		t.Fatalf("join into a full queue: %+v", result)
 	}
-	evict, _ := Evictions(fx.machine, 1000)
+	evict, _ := NamesToEvict(fx.machine, 1000)
 	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: evict}) // deletes the functions
 	if result := fx.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
 		t.Errorf("after evicting %v: %+v", evict, result)
 	}
 }
 
-// A reader that keeps a copy of the records, and updates it from State.Changes after any number of commands,
+// A reader that keeps a copy of the records, and updates it from State.ChangesSince after any number of commands,
 // has the same records as the state.
 func TestChangesKeepReaderUpToDate(t *testing.T) {
 	random, fx := rand.New(rand.NewPCG(1, 2)), newFixture(t)
@@ -139,7 +139,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 				NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
-		changes := fx.Changes(fx.nowMs, knownRevision)
+		changes := fx.ChangesSince(fx.nowMs, knownRevision)
 		knownRevision = changes.GetRevision()
 		// A partial list has only the functions that changed since knownRevision, each with all its workers.
 		if changes.GetPartial() {

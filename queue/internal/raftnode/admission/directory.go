@@ -21,9 +21,9 @@ type IdentityCopy struct {
 	Epoch       uint64 `json:"epoch"`
 }
 
-// Directory describes what a node finds in its data directory at startup, and the settings that apply if the
+// StartupFacts describes what a node finds in its data directory at startup, and the settings that apply if the
 // directory is empty.
-type Directory struct {
+type StartupFacts struct {
 	Path         string
 	NodeName     string        // name of the starting node
 	Identity     *Identity     // nil if there is no identity file
@@ -43,7 +43,7 @@ type Directory struct {
 // confirms that its log is not behind their records. A single node is such a majority by itself. The other
 // states are for a directory that is empty (Empty, AwaitingAdd) or that the leader has yet to fill
 // (Refilling, NewlyAdded).
-func (d Directory) InitialState() (State, error) {
+func (d StartupFacts) InitialState() (State, error) {
 	identity := d.Identity
 	switch {
 	case identity != nil && identity.NodeName != d.NodeName:
@@ -71,7 +71,7 @@ func (d Directory) InitialState() (State, error) {
 	return Unconfirmed, nil
 }
 
-func (d Directory) withRejoinAdvice(cause error) error {
+func (d StartupFacts) withRejoinAdvice(cause error) error {
 	cluster := ""
 	if d.Identity != nil {
 		cluster = d.Identity.ClusterID
@@ -80,7 +80,7 @@ func (d Directory) withRejoinAdvice(cause error) error {
 }
 
 // initialStateIfEmpty returns the state in which the node starts on an empty directory.
-func (d Directory) initialStateIfEmpty() State {
+func (d StartupFacts) initialStateIfEmpty() State {
 	switch {
 	case d.RejoinRequested:
 		return Refilling

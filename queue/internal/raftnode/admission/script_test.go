@@ -156,7 +156,7 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 }
 
 func (s *scriptRunner) startNode(out *strings.Builder, f lineFields) {
-	d := Directory{
+	d := StartupFacts{
 		Path: "/data", NodeName: "a", HasLog: f["log"] != "", RejoinRequested: f["rejoin"] != "",
 		JoinRequested:    f["join"] != "",
 		OtherMemberCount: int(f.parseUint("others")),

@@ -29,9 +29,9 @@ const (
 // checksumSize is the size of a stored CRC-32C checksum, in bytes.
 const checksumSize = 4
 
-// File is the on-disk Raft log and stable store (Raft's key-value store for the term and vote). Its
+// LogAndStableStore is the on-disk Raft log and stable store (Raft's key-value store for the term and vote). Its
 // IsMonotonic method reports whether the log forbids gaps between indexes.
-type File interface {
+type LogAndStableStore interface {
 	raft.LogStore
 	raft.MonotonicLogStore
 	Set(key, value []byte) error
@@ -52,7 +52,7 @@ type File interface {
 // After a write error other than a full disk, the disk's contents are unknown, yet Raft would carry on. The
 // node must therefore stop, and its next start checks the disk.
 type ChecksummedLog struct {
-	file       File
+	file       LogAndStableStore
 	disk       *disk.Disk // nil in offline use, where there is no ballast to release
 	writeWatch *disk.WriteWatch
 	// failNode is called on checksum mismatches and failed writes. It must stop the node.
@@ -74,12 +74,12 @@ var (
 
 // NewChecksummedLog wraps the log of a running node. watch must have WriteSlotCount slots. fail is called on
 // corruption and on fatal write errors, and must stop the node.
-func NewChecksummedLog(file File, d *disk.Disk, watch *disk.WriteWatch, fail func(error)) *ChecksummedLog {
+func NewChecksummedLog(file LogAndStableStore, d *disk.Disk, watch *disk.WriteWatch, fail func(error)) *ChecksummedLog {
 	return &ChecksummedLog{file: file, disk: d, writeWatch: watch, failNode: fail}
 }
 
 // NewOfflineLog wraps the log of a directory on which no node is running.
-func NewOfflineLog(file File) *ChecksummedLog {
+func NewOfflineLog(file LogAndStableStore) *ChecksummedLog {
 	fail := func(error) {} // the error is also returned to the caller
 	return &ChecksummedLog{file: file, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: fail}
 }

@@ -82,7 +82,7 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 
 // fullDiskFile fails appends with err while isFull returns true.
 type fullDiskFile struct {
-	File
+	LogAndStableStore
 	isFull func() bool
 	err    error
 }
@@ -91,7 +91,7 @@ func (f fullDiskFile) StoreLogs(logs []*raft.Log) error {
 	if f.isFull() {
 		return f.err
 	}
-	return f.File.StoreLogs(logs)
+	return f.LogAndStableStore.StoreLogs(logs)
 }
 
 // A node that crashed while installing a snapshot has an old log to which later entries cannot be appended.

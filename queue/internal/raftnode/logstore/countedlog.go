@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// CountedLog wraps a log store and collects statistics on appends. Stats may be called while Raft's goroutine
+// WriteStatsLog wraps a log store and collects statistics on appends. Stats may be called while Raft's goroutine
 // is appending.
-type CountedLog struct {
+type WriteStatsLog struct {
 	raft.LogStore
 	// FsyncsPerAppend is the number of fsyncs that LogStore makes for one append. Stats derives the total
 	// from it.
@@ -22,10 +22,10 @@ type CountedLog struct {
 }
 
 // StoreLog appends one entry.
-func (c *CountedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
+func (c *WriteStatsLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs writes the entries to the wrapped store in one call, which counts as one append.
-func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
+func (c *WriteStatsLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) > 0 && c.BeforeAppend != nil {
 		c.BeforeAppend(logs[len(logs)-1].Index)
 	}
@@ -46,7 +46,7 @@ func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
 
 // IsMonotonic implements raft.MonotonicLogStore. It reports whether the wrapped store forbids gaps between
 // indexes.
-func (c *CountedLog) IsMonotonic() bool {
+func (c *WriteStatsLog) IsMonotonic() bool {
 	m, ok := c.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
@@ -58,7 +58,7 @@ type LogStats struct {
 }
 
 // Stats returns the statistics of all successful appends.
-func (c *CountedLog) Stats() LogStats {
+func (c *WriteStatsLog) Stats() LogStats {
 	appends := c.appends.Load()
 	return LogStats{
 		Appends: appends, Fsyncs: appends * c.FsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),

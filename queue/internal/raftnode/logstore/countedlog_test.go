@@ -8,7 +8,7 @@ import (
 
 func TestEveryAppendIsCounted(t *testing.T) {
 	t.Parallel()
-	log := &CountedLog{LogStore: raft.NewInmemStore(), FsyncsPerAppend: 2}
+	log := &WriteStatsLog{LogStore: raft.NewInmemStore(), FsyncsPerAppend: 2}
 	if err := log.StoreLogs([]*raft.Log{{Index: 1, Data: []byte("abc")}, {Index: 2, Data: []byte("de")}}); err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@
 //
 //   - DiskLog keeps entries in segment files, and the stable store in the bbolt file raft.db (ADR 13).
 //   - ChecksummedLog detects corruption, times writes, and stops the node after a failed write (ADR 15).
-//   - CountedLog collects statistics on appends.
+//   - WriteStatsLog collects statistics on appends.
 //
 // SnapshotStore copies no data. It only writes the snapshot record, a small file with the index up to which the state
 // store (package statestore, the on-disk copy of the state machine) is durable.

@@ -129,7 +129,7 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	if snapshot.Index() < meta.Index { // cannot happen: the state was made durable before the snapshot was recorded
 		snapshot.Release()
-		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrBehindLog)
+		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLogGap)
 	}
 	meta.Size = snapshot.Size()
 	return &meta, StreamSnapshot(snapshot), nil

@@ -24,6 +24,6 @@ func (openGate) CheckOutgoing(raft.ServerID) error { return nil }
 
 // plainAddresses implements Members for a StreamLayer without TLS. Its addresses are just host:port, whereas
 // a real node packs several addresses into one. Its other methods must not be called.
-type plainAddresses struct{ Members }
+type plainAddresses struct{ MemberResolver }
 
 func (plainAddresses) DialAddress(address raft.ServerAddress) string { return string(address) }

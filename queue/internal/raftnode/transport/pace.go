@@ -30,8 +30,8 @@ type Pacer struct {
 	logChanged       chan struct{} // closed by NoteAppend and BeginTransfer; nil if there are no waiters
 }
 
-// Interval returns the time between two ticks, which is the heartbeat interval of an idle leader.
-func (p *Pacer) Interval() time.Duration { return p.interval }
+// TickInterval returns the time between two ticks, which is the heartbeat interval of an idle leader.
+func (p *Pacer) TickInterval() time.Duration { return p.interval }
 
 // DelayedMessages reports whether a heartbeat has been delayed since the last read began, and whether a
 // repeat has been delayed since the last append or transfer. Tests use it to wait for an idle leader.

@@ -31,7 +31,7 @@ type StreamLayer struct {
 	lifetime context.Context
 	// tls is nil without encryption.
 	tls     *tlsconf.Files
-	members Members
+	members MemberResolver
 
 	serverTLS        *tls.Config
 	activeHandshakes atomic.Int32
@@ -45,9 +45,9 @@ type advertisedAddr string
 func (advertisedAddr) Network() string  { return "tcp" }
 func (a advertisedAddr) String() string { return string(a) }
 
-// Members tells a StreamLayer where the cluster's members are and which certificate names they have. Its methods
+// MemberResolver tells a StreamLayer where the cluster's members are and which certificate names they have. Its methods
 // must be safe for concurrent use.
-type Members interface {
+type MemberResolver interface {
 	// DialAddress returns the host:port to dial for an address in Raft's configuration.
 	DialAddress(address raft.ServerAddress) string
 	// MemberNames returns the certificate names to accept on incoming connections.
@@ -61,7 +61,7 @@ type StreamOptions struct {
 	ListenAddress    string         // host:port to listen on
 	AdvertiseAddress string         // host:port that other nodes dial
 	TLS              *tlsconf.Files // nil disables TLS
-	Members          Members
+	MemberResolver   MemberResolver
 }
 
 // NewStreamLayer starts listening. Canceling lifetime aborts dials and closes outgoing connections.
@@ -72,7 +72,7 @@ func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLay
 	}
 	s := &StreamLayer{
 		Listener: listener, advertisedAddr: advertisedAddr(options.AdvertiseAddress), lifetime: lifetime,
-		tls: options.TLS, members: options.Members,
+		tls: options.TLS, members: options.MemberResolver,
 	}
 	if s.tls != nil {
 		s.serverTLS = s.tls.Server(s.members.MemberNames)

@@ -31,7 +31,7 @@ const (
 	// LevelRejectCalls means that the queue rejects new async function calls.
 	LevelRejectCalls
 	// LevelTransferLeadership means that this node should not be the Raft leader. On reaching this level,
-	// Check releases half of the ballast.
+	// Refresh releases half of the ballast.
 	LevelTransferLeadership
 	// LevelHaltLog means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
 	// and a full disk.
@@ -117,19 +117,19 @@ func NewDisk(dir string, limits Limits, stat func(dir string) (Space, error), lo
 	if info, err := os.Stat(d.ballastPath()); err == nil {
 		d.ballastBytes = info.Size()
 	}
-	return d, d.Check()
+	return d, d.Refresh()
 }
 
 func (d *Disk) ballastPath() string { return filepath.Join(d.dir, ballastFile) }
 
-// Level returns the level as of the last Check.
+// Level returns the level as of the last Refresh.
 func (d *Disk) Level() Level {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.level
 }
 
-// Space returns the usage as of the last Check.
+// Space returns the usage as of the last Refresh.
 func (d *Disk) Space() Space {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -143,8 +143,9 @@ func (d *Disk) BallastBytes() int64 {
 	return d.ballastBytes
 }
 
-// Check measures the usage, updates the level, and shrinks or restores the ballast accordingly.
-func (d *Disk) Check() error {
+// Refresh measures the usage, updates the level, and shrinks or restores the ballast accordingly. It returns
+// an error only if the measurement fails.
+func (d *Disk) Refresh() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	space, err := d.stat(d.dir)

@@ -56,7 +56,7 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 		wantBallastBytes int64
 	}{{20, 1 << 20}, {86, 1 << 20}, {91, 1 << 19}, {92, 1 << 19}, {86, 1 << 19}, {82.5, 1 << 19}, {50, 1 << 20}} {
 		space.UsedPercent = step.usedPercent
-		if err := d.Check(); err != nil {
+		if err := d.Refresh(); err != nil {
 			t.Fatal(err)
 		}
 		if got := ballastFileSize(); got != step.wantBallastBytes || got != d.BallastBytes() {

@@ -266,9 +266,7 @@ func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 }
 
 func TestRandomPayloadOperationsMatchModel(t *testing.T) {
-	// Sequential only skips this CPU-heavy test under the race detector. It does not conflict with
-	// t.Parallel.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -79,7 +79,7 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The log was compacted beyond the state, so the gap cannot be replayed.
-	if _, err := Open(dir, 8, nil); !errors.Is(err, ErrBehindLog) {
+	if _, err := Open(dir, 8, nil); !errors.Is(err, ErrLogGap) {
 		t.Fatalf("older than the log goes back: %v", err)
 	}
 	s = reopen(7)
@@ -97,7 +97,7 @@ func TestInstalledIndexDependsOnPurpose(t *testing.T) {
 	source, m := openTestStore(t), fsm.New()
 	commitCall(t, m, source, 500, "one")
 	for _, c := range []struct {
-		purpose   Purpose
+		purpose   SnapshotPurpose
 		wantIndex uint64
 	}{{ForFollower, 500}, {ForBackup, 3}} {
 		snapshot, err := source.Snapshot(c.purpose)

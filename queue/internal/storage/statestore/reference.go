@@ -234,9 +234,9 @@ func (s *Store) referenceFloor() uint64 {
 // ReferencedBytes returns the total size of the payloads that are stored only in the log.
 func (s *Store) ReferencedBytes() int64 { return s.referencedBytes.Load() }
 
-// OldestReference returns the index of the first referenced log entry and the total size of the referenced
+// FirstReferenceAndTotalBytes returns the index of the first referenced log entry and the total size of the referenced
 // payloads. Both are 0 if there are no references.
-func (s *Store) OldestReference() (firstIndex uint64, totalBytes int64, err error) {
+func (s *Store) FirstReferenceAndTotalBytes() (firstIndex uint64, totalBytes int64, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
@@ -292,7 +292,7 @@ func (s *Store) countAndCheckReferences() (err error) {
 	}
 	if logFirst == 0 || firstReferenced < logFirst || lastReferenced > logLast {
 		return fmt.Errorf("payloads are in entries %d to %d of the log, which has %d to %d: %w",
-			firstReferenced, lastReferenced, logFirst, logLast, ErrBehindLog)
+			firstReferenced, lastReferenced, logFirst, logLast, ErrLogGap)
 	}
 	return nil
 }

@@ -18,9 +18,7 @@ import (
 
 // The state file stores only references to payloads that are in the Raft log, until that log is compacted.
 func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
-	// Sequential only skips this CPU-heavy test under the race detector; it does not conflict with
-	// t.Parallel.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -32,11 +30,11 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 	for i := range 60 {
 		model.commitRandomLayer()
 		model.checkStore()
-		_, size, err := model.store.OldestReference()
+		_, referencedBytes, err := model.store.FirstReferenceAndTotalBytes()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if size > 0 {
+		if referencedBytes > 0 {
 			layersWithReferences++
 		}
 		if i%4 == 3 {
@@ -55,7 +53,7 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	model.checkStore()
-	if first, size, err := model.store.OldestReference(); first != 0 || size != 0 || err != nil {
+	if first, size, err := model.store.FirstReferenceAndTotalBytes(); first != 0 || size != 0 || err != nil {
 		t.Errorf("%d bytes from entry %d on are still in the log: %v", size, first, err)
 	}
 }
@@ -74,7 +72,7 @@ func newModelWithReference(t *testing.T) (model *payloadModel, payload []byte) {
 		model.store.Flush(1)); err != nil {
 		t.Fatal(err)
 	}
-	if first, size, err := model.store.OldestReference(); first != 1 || size != 1000 || err != nil {
+	if first, size, err := model.store.FirstReferenceAndTotalBytes(); first != 1 || size != 1000 || err != nil {
 		t.Fatalf("%d bytes are referred to, from entry %d on: %v", size, first, err)
 	}
 	return model, payload
@@ -111,7 +109,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 		}
 	}
 	model.commitRandomLayer() // references are written again after the snapshot
-	if _, size, err := model.store.OldestReference(); size == 0 || err != nil {
+	if _, size, err := model.store.FirstReferenceAndTotalBytes(); size == 0 || err != nil {
 		t.Errorf("%d bytes are referred to after the snapshot: %v", size, err)
 	}
 }
@@ -129,12 +127,12 @@ func TestDanglingReferenceIsAnError(t *testing.T) {
 	if err := model.store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// The 1 is the minimum log index of the state. ErrBehindLog means that the state and the log do not fit
-	// together.
-	if _, err := Open(model.dir, 1, walAdapter{model.log}); !errors.Is(err, ErrBehindLog) {
+	// The 1 is the minimum log index of the state. ErrLogGap means that the log lacks an entry that the state
+	// needs, here the one that holds the payload.
+	if _, err := Open(model.dir, 1, walAdapter{model.log}); !errors.Is(err, ErrLogGap) {
 		t.Errorf("opening it: %v", err)
 	}
-	if _, err := Open(model.dir, 1, nil); !errors.Is(err, ErrBehindLog) {
+	if _, err := Open(model.dir, 1, nil); !errors.Is(err, ErrLogGap) {
 		t.Errorf("opening it without a log: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // An encoded snapshot has a header, then the state file, then a CRC-32C of everything before it (4 bytes).
-// The header has four fields of 8 bytes: the magic, whose last byte is the format version; the Purpose; the
+// The header has four fields of 8 bytes: the magic, whose last byte is the format version; the SnapshotPurpose; the
 // applied log index; and the state file's length. Integers are big-endian.
 const (
 	snapshotMagic      = "SLIMQ\x00\x00\x04"
@@ -27,15 +27,15 @@ var olderSnapshotMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
 // ErrInvalidSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
 var ErrInvalidSnapshot = errors.New("snapshot cannot be used")
 
-// Purpose says what a snapshot is for. It determines which log index the state counts as applied once the
+// SnapshotPurpose says what a snapshot is for. It determines which log index the state counts as applied once the
 // snapshot is installed.
-type Purpose uint64
+type SnapshotPurpose uint64
 
-// Values of Purpose.
+// Values of SnapshotPurpose.
 const (
 	// ForFollower is for another node of the same Raft cluster. The installed state gets the higher of the
 	// snapshot's index and the index passed to Finish.
-	ForFollower Purpose = 1 + iota
+	ForFollower SnapshotPurpose = 1 + iota
 	// ForBackup may be restored into another cluster, in whose log the snapshot's index means nothing. The
 	// installed state gets the index passed to Finish.
 	ForBackup
@@ -46,13 +46,13 @@ const (
 type Snapshot struct {
 	tx      *bbolt.Tx
 	index   uint64
-	purpose Purpose
+	purpose SnapshotPurpose
 }
 
 // Snapshot returns a snapshot of everything committed so far. It first completes the state file: it flushes
 // the in-memory write buffers (layers), and copies in the payloads for which the file holds only a reference
 // into the Raft log. The file's contents are not streamed until WriteTo.
-func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
+func (s *Store) Snapshot(purpose SnapshotPurpose) (*Snapshot, error) {
 	s.addPendingSnapshots(1)
 	defer s.addPendingSnapshots(-1)
 	if err := s.Flush(s.AppliedIndex()); err != nil { // also waits for layers already being written
@@ -135,7 +135,7 @@ type IncomingSnapshot struct {
 	// checksum is the running CRC-32C of the header and state file received so far.
 	checksum       uint32
 	header         []byte
-	purpose        Purpose
+	purpose        SnapshotPurpose
 	remainingBytes int64 // bytes of the state file still expected
 	// trailer holds the bytes after the state file, which must be the sender's checksum.
 	trailer              []byte
@@ -182,7 +182,7 @@ func (i *IncomingSnapshot) parseHeader() error {
 	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderSnapshotMagics, magic) {
 		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.header[:8], snapshotMagic, ErrInvalidSnapshot)
 	}
-	i.purpose = Purpose(binary.BigEndian.Uint64(i.header[8:]))
+	i.purpose = SnapshotPurpose(binary.BigEndian.Uint64(i.header[8:]))
 	i.remainingBytes = int64(binary.BigEndian.Uint64(i.header[24:]))
 	if i.remainingBytes <= 0 || i.purpose != ForFollower && i.purpose != ForBackup {
 		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.remainingBytes, i.purpose, ErrInvalidSnapshot)

@@ -33,9 +33,9 @@ var (
 	ErrNotFound = errors.New("payload not found")
 	// ErrDamaged means that the file is corrupt. The node must stop, and its directory must be emptied.
 	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it join again")
-	// ErrBehindLog means that the file is older than the start of the log, so the missing entries cannot be
-	// replayed.
-	ErrBehindLog = errors.New(
+	// ErrLogGap means that the Raft log lacks entries that the state needs: either those that would bring an
+	// old or missing state file up to date, or those that hold payloads to which the file refers.
+	ErrLogGap = errors.New(
 		"state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
 	// ErrNewerVersion means that a newer release wrote the file.
 	ErrNewerVersion = errors.New(
@@ -135,7 +135,7 @@ type Store struct {
 }
 
 // Open opens the state in dir, creating dir if needed. If the state's index is below minIndex, Open installs
-// a received snapshot that reaches minIndex, or else returns ErrBehindLog. Payloads that are in raftLog are
+// a received snapshot that reaches minIndex, or else returns ErrLogGap. Payloads that are in raftLog are
 // stored as references; if raftLog is nil, all payloads must be in the file.
 func Open(dir string, minIndex uint64, raftLog RaftLog) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -174,17 +174,17 @@ func Open(dir string, minIndex uint64, raftLog RaftLog) (*Store, error) {
 func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 	path := s.path(incomingFile)
 	if _, err := os.Stat(path); err != nil {
-		return nil, 0, errors.Join(ErrBehindLog, err)
+		return nil, 0, errors.Join(ErrLogGap, err)
 	}
 	db, applied, err := openState(path)
 	if err != nil {
-		return nil, 0, errors.Join(ErrBehindLog, err)
+		return nil, 0, errors.Join(ErrLogGap, err)
 	}
 	if err := db.Close(); err != nil {
 		return nil, applied, fmt.Errorf("closing the received snapshot: %w", err)
 	}
 	if applied < minIndex {
-		return nil, applied, ErrBehindLog
+		return nil, applied, ErrLogGap
 	}
 	if err := s.renameIncomingToState(); err != nil {
 		return nil, applied, err

@@ -167,9 +167,7 @@ func TestTornAppendIsDiscarded(t *testing.T) {
 // earlier records must survive, along with the append's records up to the first incomplete one, and the log
 // must accept new appends.
 func TestAppendTornAtAnySector(t *testing.T) {
-	// Sequential only skips this CPU-heavy test under the race detector; it does not conflict with
-	// t.Parallel.
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	for name, reused := range map[string]bool{"new file": false, "reused file": true} {
 		t.Run(name, func(t *testing.T) {
@@ -458,7 +456,7 @@ func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 
 // After random appends, truncations and reopens, the log must hold the same records as a slice.
 func TestRandomOperationsMatchModel(t *testing.T) {
-	testkit.Sequential(t)
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
