@@ -1,3 +1,7 @@
+// Package replicas runs the functions of a local stack as processes. It starts the desired number of
+// replicas, discovers the port of each, checks its health, restarts it after a crash, and publishes its state
+// to the scalers.
+//
 // A fleet is all functions of one stack (a SlimFaas installation on this machine), and a workload is one
 // function together with its replicas. The scalers, which are separate processes, decide how many replicas a
 // function needs, and the fleet runs them. If the manifest configures no health check, the default path
