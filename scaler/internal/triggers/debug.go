@@ -12,8 +12,9 @@ import (
 )
 
 // errNotFinite has the same text as in SlimFaas for .NET.
-var errNotFinite = errors.New( //nolint:revive,staticcheck // the text of SlimFaas for .NET
-	"PromQL result is NaN or Infinity (probably no data or division by zero).")
+//
+//nolint:revive,staticcheck // the text of SlimFaas for .NET
+var errNotFinite = errors.New("PromQL result is NaN or Infinity (probably no data or division by zero).")
 
 // Evaluate runs an operator's ad hoc query on the samples stored for a function's triggers, or for all
 // functions if function is empty.
