@@ -73,9 +73,11 @@ func addJitter(delay time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
 type replicaThrottle struct {
 	limit              int // maximum number of concurrent calls
 	consecutiveNonBusy int // consecutive non-busy responses since limit last changed
-	totalNonBusy       int // all non-busy responses
-	lastBusyStatus     uint32
-	lastBusyAt         time.Time
+	// totalNonBusy counts non-busy responses since this throttle was created. Its growth during an attempt is
+	// used to estimate how many other calls the replica was handling.
+	totalNonBusy   int
+	lastBusyStatus uint32
+	lastBusyAt     time.Time
 	// unavailableSince is when the replica began to give busy responses while it handled no other async
 	// calls. It gets no calls before blockedUntil. Both are zero while the replica is working.
 	unavailableSince, blockedUntil time.Time

@@ -62,7 +62,8 @@ type Table interface {
 	// Function looks up a function by its stored name, the name under which the queue stores its calls.
 	// Depending on the function's namespace, that may differ from its name in the table (see package naming).
 	Function(storedName string) (Function, bool)
-	// ByTableName returns the function that has this name in the function table.
+	// ByTableName looks up a function by the name that edges use, which is its key in the function table. For
+	// a function that is in the table, this is the same as its public name.
 	ByTableName(name string) (Function, bool)
 	// Synced reports whether the initial load of the table has finished. It stays true even if the copy later
 	// falls behind.
@@ -208,7 +209,7 @@ func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 		case <-ctx.Done():
 			return
 		}
-		b, nextTickAt := d.collectBatch(a)
+		b, nextTickAt := d.tickAndCollectBatch(a)
 		if len(b.commands) > 0 {
 			inFlight.Go(func() {
 				defer func() { <-inFlightSlots }()
@@ -235,8 +236,10 @@ func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 	}
 }
 
-// withAssigner calls f with mu held. If the given assigner belongs to a leadership that has ended, it returns
-// false without calling f.
+// withAssigner calls f with mu held, then wakes the demand reporter and the hint publisher if they have
+// something to send. It does not wake the proposer, so a caller whose f may create work for it must call
+// wakeProposer.Send. If the given assigner belongs to a leadership that has ended, withAssigner returns false
+// without calling f.
 func (d *Dispatcher) withAssigner(a *assigner, f func(now time.Time)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -259,7 +262,9 @@ func (d *Dispatcher) wakeReporters() {
 	}
 }
 
-func (d *Dispatcher) collectBatch(a *assigner) (b batch, nextTickAt time.Time) {
+// tickAndCollectBatch runs the assigner's time-driven work, such as timing out attempts, and returns the next
+// batch of commands to propose. nextTickAt is when that work is next due.
+func (d *Dispatcher) tickAndCollectBatch(a *assigner) (b batch, nextTickAt time.Time) {
 	d.withAssigner(a, func(now time.Time) {
 		a.tick(now)
 		b, nextTickAt = a.nextBatch(now), a.nextTickTime()

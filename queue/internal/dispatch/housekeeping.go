@@ -27,7 +27,7 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 		for d.collectGarbage(ctx) {
 		}
 		d.trimDeadLetters(ctx)
-		for d.cleanUpPluggableMachines(ctx) {
+		for d.removeExpiredKindState(ctx) {
 		}
 	}
 }
@@ -87,9 +87,9 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 	return results[0].HasMore
 }
 
-// cleanUpPluggableMachines proposes the cleanup commands of all kinds, the pluggable state machines (see fsm.Kind).
-// hasMore is true if it should be called again.
-func (d *Dispatcher) cleanUpPluggableMachines(ctx context.Context) (hasMore bool) {
+// removeExpiredKindState proposes the commands that remove expired state from each pluggable state machine
+// (fsm.Kind). hasMore is true if it should be called again.
+func (d *Dispatcher) removeExpiredKindState(ctx context.Context) (hasMore bool) {
 	var commands []raftcmd.Command
 	d.config.Raft.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
 	if len(commands) == 0 {

@@ -28,8 +28,8 @@ type Page struct {
 	Limit uint32     // maximum number of calls; 0 means the default page size, or no limit when cancelling
 }
 
-// CallStore lists and changes the stored async calls. The route handlers in this file call its methods
-// through their request receiver, which embeds it by way of Queue.
+// CallStore lists and changes the stored async calls. The route handlers in this file are methods of the
+// request type, which embeds a CallStore as part of the larger Queue interface.
 //
 // CancelWaiting cancels calls that have no attempt in progress, whether queued or delayed. Dead letters are
 // calls that failed permanently. RedriveDead puts them back into the queue, and PurgeDead deletes them; for
@@ -170,7 +170,8 @@ func (r request) parsePage() (page Page, err error) {
 	return page, err
 }
 
-// id parses the named query parameter as a call ID. It returns the zero ID if the parameter is absent.
+// id parses the named query parameter as a call ID. It returns the zero ID if the parameter is absent. An
+// explicit zero ID is rejected only for the parameter called "id", where it would select all dead letters.
 func (r request) id(parameter string) (raftcmd.ID, error) {
 	if !r.query.Has(parameter) {
 		return raftcmd.ID{}, nil

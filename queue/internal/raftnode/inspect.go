@@ -116,6 +116,7 @@ func (d *offlineDir) findProblems() (problems []error) {
 	if d.identity.IsRefilling {
 		add(errors.New("the leader was filling the directory: it may lack what was accepted"))
 	}
+	// Check that the latest snapshot's metadata file (its record) belongs to this log.
 	add(d.snapshots.VerifyRecord())
 	return problems
 }

@@ -30,9 +30,11 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, dataDir.close()) }()
+	// Check that the latest snapshot's metadata file (its record) belongs to this log.
 	if err := dataDir.snapshots.VerifyRecord(); err != nil {
 		return nil, err
 	}
+	// Check the log entries after that snapshot for corruption and gaps.
 	if _, _, err := dataDir.checksummedLog.Verify(dataDir.snapshots); err != nil {
 		return nil, fmt.Errorf("reading the raft log: %w", err)
 	}

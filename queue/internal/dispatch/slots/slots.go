@@ -16,7 +16,9 @@ import (
 	"time"
 )
 
-// RotationInterval is how long an edge keeps a slot when there are fewer slots than edges that want one.
+// RotationInterval is how often the slots rotate when there are fewer slots than edges that want one. Each
+// rotation moves the window of holders by one edge, so with n slots to rotate, an edge's turn lasts n
+// intervals.
 const RotationInterval = 250 * time.Millisecond
 
 // Pool tracks how one concurrency limit, of a function or of a replica, is divided among edge sessions. The

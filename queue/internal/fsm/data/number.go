@@ -78,7 +78,9 @@ func IsDecimal(text string) bool {
 	return ok
 }
 
-// parseDecimal parses digits with an optional sign, decimal point and exponent.
+// parseDecimal parses digits with an optional sign, decimal point and exponent, and rounds the value to the
+// precision of a .NET decimal. It returns false if the text is malformed, or if the exponent or the value is
+// out of range.
 func parseDecimal(text string) (*big.Rat, bool) {
 	if !looksLikeNumber([]byte(text)) {
 		return nil, false

@@ -76,7 +76,9 @@ func (l *Log) loadSegments() error {
 	return nil
 }
 
-// removeEmptySegment deletes a newest segment that has no records.
+// removeEmptySegment deletes the file of a newest segment that has no records. The caller must already have
+// removed the segment from l.segments: the last of the remaining ones is first saved as the newest, so that
+// the next Open does not report the deleted file as lost.
 func (l *Log) removeEmptySegment(path string) error {
 	if err := l.saveNewestSegment(l.segments); err != nil {
 		return err
