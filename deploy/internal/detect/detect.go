@@ -49,12 +49,12 @@ var detectors = []func(project) (*startCommand, error){
 // replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
 // to do.
 func Detect(dir string, argv, environ []string) (Application, error) {
-	return DetectWithName("", dir, argv, environ)
+	return WithName("", dir, argv, environ)
 }
 
-// DetectWithName is like Detect, but gives the application a name. If name is empty, it is derived from the
+// WithName is like Detect, but gives the application a name. If name is empty, it is derived from the
 // project.
-func DetectWithName(name, dir string, argv, environ []string) (Application, error) {
+func WithName(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("finding the folder: %w", err)

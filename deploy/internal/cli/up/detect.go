@@ -15,7 +15,7 @@ import (
 // application inherits. It fails if the executable of a start command is missing, because every start would
 // fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
-	detected, err := detect.DetectWithName(name, dir, argv, environ)
+	detected, err := detect.WithName(name, dir, argv, environ)
 	if err != nil {
 		return nil, program.UsageErrorf("%w", err)
 	}
