@@ -11,7 +11,7 @@ import (
 	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
-	"github.com/slimfaas/slimfaas/shared/wire"
+	wire "github.com/slimfaas/slimfaas/shared/wire"
 	http "net/http"
 	strings "strings"
 )
