@@ -7,7 +7,6 @@ import (
 	"log/slog"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
-	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
@@ -41,7 +40,6 @@ var edgeProgram = program.Program[config]{
 func Main() { edgeProgram.Main() }
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
-	defer heap.EnsureHeadroom()()
 	options, err := cfg.appOptions()
 	if err != nil {
 		return err

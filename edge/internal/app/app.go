@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -38,6 +39,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
+	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -357,6 +359,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	defer a.subscribeAll()()
 	backgroundTasks.Go(func() error { return a.tableFollower.Run(backgroundCtx) })
+	backgroundTasks.Go(func() error { a.tuneHeap(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.waker.Run(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.healthChecker.Run(backgroundCtx); return nil })
 	if a.tlsFiles != nil {
@@ -418,6 +421,17 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.log.Info("stopped")
 	return nil
+}
+
+// tuneHeap gives the garbage collector its headroom until ctx is done, but only after the function table has
+// been loaded. Otherwise an edge without traffic would keep all the garbage from loading it.
+func (a *App) tuneHeap(ctx context.Context) {
+	if a.functionTable.WaitSynced(ctx) != nil {
+		return
+	}
+	debug.FreeOSMemory()
+	defer heap.EnsureHeadroom()()
+	<-ctx.Done()
 }
 
 // subscribeAll subscribes to the bus subjects that the edge needs, and returns a function that unsubscribes.
