@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -54,8 +55,7 @@ func runTunnel(
 	defer callerConn.Close()
 	functionConn, earlyFunctionBytes := conn.Detach()
 	handshake.Write(earlyFunctionBytes)
-	// The caller may have sent bytes before the upgrade was confirmed. Peeking at buffered bytes cannot fail.
-	earlyCallerBytes, _ := callerBuffer.Reader.Peek(callerBuffer.Reader.Buffered())
+	earlyCallerBytes := releaseBuffers(callerBuffer, callerConn)
 	closeBoth := sync.OnceFunc(func() {
 		_ = callerConn.Close()
 		_ = functionConn.Close()
@@ -125,4 +125,15 @@ func closeWrite(c net.Conn) error {
 		return errors.ErrUnsupported
 	}
 	return halfCloser.CloseWrite()
+}
+
+// releaseBuffers returns the bytes that the caller sent before the upgrade was confirmed, and shrinks the buffers
+// of a hijacked connection. net/http refers to them until the handler returns, which would cost each tunnel 8 KiB.
+func releaseBuffers(buffers *bufio.ReadWriter, conn net.Conn) (unread []byte) {
+	unread, _ = buffers.Peek(buffers.Reader.Buffered()) // peeking at buffered bytes cannot fail
+	unread = append([]byte(nil), unread...)             // unlike bytes.Clone, keeps no reference if it is empty
+	const minimalSize = 16
+	*buffers.Reader = *bufio.NewReaderSize(conn, minimalSize)
+	*buffers.Writer = *bufio.NewWriterSize(conn, minimalSize)
+	return unread
 }
