@@ -277,7 +277,7 @@ func TestMistypedValues(t *testing.T) {
 	for key, value := range chart.Values { // no default value may cause a warning
 		if nested, ok := value.(map[string]any); ok {
 			for name := range nested {
-				if notes, err := render(map[string]any{key: map[string]any{name: inner[name]}}); err != nil ||
+				if notes, err := render(map[string]any{key: map[string]any{name: nested[name]}}); err != nil ||
 					strings.Contains(notes, "WARNING") {
 					t.Errorf("%s.%s: %v\n%s", key, name, err, notes)
 				}
