@@ -372,8 +372,9 @@ func TestKubernetesGuideCommands(t *testing.T) {
 
 	// The test cluster has a single Kubernetes node, so remove the anti-affinity that spreads the queue's
 	// pods.
-	p.addToOverlay(t,
-		"patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
+	p.addToOverlay(t, `patches:
+  - {target: {kind: StatefulSet}, patch: '[{"op": "remove", "path": "/spec/template/spec/affinity"}]'}
+`)
 	applyOverlay := func(queueNodes int) {
 		t.Helper()
 		p.runCommand(t, "kubectl apply -k my-overlay")
