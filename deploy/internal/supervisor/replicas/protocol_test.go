@@ -97,6 +97,8 @@ func TestDefaultHealthPathIsRequestedRarely(t *testing.T) {
 
 // testServerScript is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to
 // LOG for each HTTP request. Port 0 is the one in $PORT. With FILE, the port is opened once that file exists.
+// The other sockets are created in the order given but start listening in reverse, so that a scan in between
+// never finds the first one alone.
 //
 // BEHAVIOUR is "http" (respond with 200), "greet" (send a banner, like an SMTP server), "close" (close the
 // connection without a response) or "silent" (keep it open without a response).
@@ -111,11 +113,21 @@ def serve(c, port, kind):
             if kind == 'silent': c.recv(1)
 def accept(s, port, kind):
     while True: threading.Thread(target=serve, args=(s.accept()[0], port, kind)).start()
+def listen(s, port, kind):
+    s.listen()
+    threading.Thread(target=accept, args=(s, port, kind)).start()
+immediate, gated = [], []
 for arg in sys.argv[2:]:
     port, kind, *gate = arg.split(':')
-    while gate and not os.path.exists(gate[0]): time.sleep(0.02)
     port = int(port) or int(os.environ['PORT'])
-    threading.Thread(target=accept, args=(socket.create_server(('127.0.0.1', port)), port, kind)).start()
+    s = socket.socket()
+    s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    s.bind(('127.0.0.1', port))
+    (gated if gate else immediate).append((s, port, kind, *gate))
+for entry in reversed(immediate): listen(*entry)
+for *entry, gate in gated:
+    while not os.path.exists(gate): time.sleep(0.02)
+    listen(*entry)
 `
 
 // startWithoutHealthCheck starts one replica of a function whose manifest configures no health check.
