@@ -24,7 +24,7 @@ const LastEnd = MaxExpiryUnixMs
 // End returns when the item expires, or the zero time if it never does. It is the former name of ExpiresAt.
 //
 // Deprecated: Use ExpiresAt.
-func (l ListEntry) End() time.Time {
+func (l Listed) End() time.Time {
 	return l.ExpiresAt()
 }
 
@@ -64,11 +64,6 @@ const MaxID = MaxIDLength
 func Reserved(id string) bool {
 	return IsReservedID(id)
 }
-
-// Listed is an entry in the listing of a table. It is the former name of ListEntry.
-//
-// Deprecated: Use ListEntry.
-type Listed = ListEntry
 
 // Ticks converts Unix milliseconds to .NET ticks, which are units of 100 ns since the year 1. It is the
 // former name of UnixMsToTicks.

@@ -2,12 +2,6 @@ package ledger
 
 import "github.com/slimfaas/slimfaas/shared/wire"
 
-// EndsFolder is the path of a directory with one file per finished run of a job. It is the former name of
-// ResultDir.
-//
-// Deprecated: Use ResultDir.
-type EndsFolder = ResultDir
-
 // Keep writes the result of a finished run. It is the former name of Save.
 //
 // Deprecated: Use Save.
@@ -21,11 +15,6 @@ func (f EndsFolder) Keep(result wire.LocalRun) error {
 func (f EndsFolder) Forget(name string) error {
 	return f.Remove(name)
 }
-
-// EndsFile is the path of a single file with all finished runs. It is the former name of ResultFile.
-//
-// Deprecated: Use ResultFile.
-type EndsFile = ResultFile
 
 // Keep replaces the file's contents with results. It is the former name of Save.
 //

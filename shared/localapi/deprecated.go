@@ -30,12 +30,6 @@ var ErrAway = ErrSupervisorUnavailable
 // Deprecated: Use ErrAlreadyRunning.
 var ErrRuns = ErrAlreadyRunning
 
-// Refused is the error with which the supervisor rejects or ends a join. It is the former name of
-// JoinRejectedError.
-//
-// Deprecated: Use JoinRejectedError.
-type Refused = JoinRejectedError
-
 // ErrUnknown rejects a request for a function that does not exist. It is the former name of
 // ErrUnknownFunction.
 //

@@ -7,11 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Seldom rate-limits log lines to one per second for each kind of line. It is the former name of LogLimiter.
-//
-// Deprecated: Use LogLimiter.
-type Seldom = LogLimiter
-
 // Describe returns the output of `<program> version`: the program, version, revision if known, Go version and
 // platform. It is the former name of VersionLine.
 //

@@ -38,12 +38,6 @@ func MayPark(r *http.Request) {
 	MarkDetachable(r)
 }
 
-// Parked is a connection that was removed from Go's network poller and given to an EventLoop. It is the
-// former name of DetachedConn.
-//
-// Deprecated: Use DetachedConn.
-type Parked = DetachedConn
-
 // PlainBuffer is the size of a fast path connection's read buffer, in bytes. It is the former name of
 // FastPathBufferSize.
 //

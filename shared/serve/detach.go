@@ -61,13 +61,16 @@ func (b *detachBackoff) afterReattach(requestCount int) detachBackoff {
 	return detachBackoff{shortDetachments: min(b.shortDetachments+1, maxShortDetachments)}
 }
 
-// A DetachedConn is a connection that was removed from Go's network poller and given to an EventLoop. It
+// DetachedConn is the preferred name of Parked.
+type DetachedConn = Parked
+
+// Parked is a connection that was removed from Go's network poller and given to an EventLoop. It
 // still counts towards the server's limits. The server closes an idle one by shutting the socket down, so
 // that the event loop reads EOF.
 //
 // Only one goroutine at a time may use a DetachedConn. Its last call must be exactly one of Close, Return,
 // Continue and Finish.
-type DetachedConn struct {
+type Parked struct {
 	// FD is the non-blocking socket.
 	FD int
 	// Context is the parent context of the connection's requests, and RemoteAddr is their
@@ -104,20 +107,20 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool 
 
 // Begin records that a request has started to arrive. It returns false if the server has closed the
 // connection.
-func (d *DetachedConn) Begin() bool {
+func (d *Parked) Begin() bool {
 	d.fastPath.server.conns.setState(d.conn, http.StateActive)
 	return !d.conn.closed.Load()
 }
 
 // End records that the response to a request with the given method is complete.
-func (d *DetachedConn) End(method string) {
+func (d *Parked) End(method string) {
 	d.requestCount++
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	d.fastPath.server.conns.setState(d.conn, http.StateIdle)
 }
 
 // Close closes the connection.
-func (d *DetachedConn) Close() {
+func (d *Parked) Close() {
 	d.mu.Lock()
 	d.fdReleased = true
 	closeSocket(d.FD)
@@ -128,7 +131,7 @@ func (d *DetachedConn) Close() {
 
 // Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
 // the next request.
-func (d *DetachedConn) Return(readAhead []byte) {
+func (d *Parked) Return(readAhead []byte) {
 	if len(readAhead) > 0 {
 		d.fastPath.server.conns.setState(d.conn, http.StateNew) // makes a shutdown wait for this request
 	}
@@ -137,7 +140,7 @@ func (d *DetachedConn) Return(readAhead []byte) {
 
 // Continue gives the connection back in the middle of a request. handler serves r in place of the server's
 // handler, and is always called. No part of the response may have been written.
-func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
+func (d *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
 	d.conn.crlfSkipper = crlfSkipperAfter(r.Method)
 	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
@@ -147,7 +150,7 @@ func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 
 // Finish gives the connection back together with the unwritten rest of the response to a request with the
 // given method. The client must read that rest within timeout; zero or less means no limit.
-func (d *DetachedConn) Finish(method string, unwritten []byte, timeout time.Duration) {
+func (d *Parked) Finish(method string, unwritten []byte, timeout time.Duration) {
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	go d.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
@@ -160,7 +163,7 @@ func (d *DetachedConn) Finish(method string, unwritten []byte, timeout time.Dura
 
 // reattach returns the socket to Go's poller and serves the connection on the calling goroutine. readAhead is
 // what has been read of the next request. finishRequest, if not nil, first completes the request in progress.
-func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
+func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
 	defer d.fastPath.connGoroutines.Done()
 	d.mu.Lock()
 	d.fdReleased = true
@@ -183,7 +186,7 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 }
 
 // shutDownSocket shuts the socket down, so that the event loop reads EOF.
-func (d *DetachedConn) shutDownSocket() {
+func (d *Parked) shutDownSocket() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.fdReleased {
@@ -193,7 +196,7 @@ func (d *DetachedConn) shutDownSocket() {
 
 // hasUnreadInput reports whether unread bytes have arrived, or the connection is being given back to a
 // goroutine.
-func (d *DetachedConn) hasUnreadInput() bool {
+func (d *Parked) hasUnreadInput() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fdReleased {

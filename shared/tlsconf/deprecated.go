@@ -20,12 +20,6 @@ func Carries(s *tls.ConnectionState, name string) bool {
 	return PeerHasName(s, name)
 }
 
-// Site is the server certificate of a public listener, which does not ask clients for certificates. It is the
-// former name of PublicCertificate.
-//
-// Deprecated: Use PublicCertificate.
-type Site = PublicCertificate
-
 // OpenSite loads a PEM certificate chain and its key. It is the former name of OpenPublicCertificate.
 //
 // Deprecated: Use OpenPublicCertificate.

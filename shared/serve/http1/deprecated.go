@@ -14,12 +14,6 @@ func Whole(body io.ReadCloser) []byte {
 	return BufferedBody(body)
 }
 
-// Answer is an http.ResponseWriter that writes to a connection without net/http's server. It is the former
-// name of ResponseWriter.
-//
-// Deprecated: Use ResponseWriter.
-type Answer = ResponseWriter
-
 // NewAnswer returns a writer for one response on conn. If shuttingDown is set, the response has "Connection:
 // close". It is the former name of NewResponseWriter.
 //
@@ -51,13 +45,3 @@ func Printable(s string) bool {
 func Length(digits string) (length int64) {
 	return ParseContentLength(digits)
 }
-
-// Requests parses successive requests, reusing its memory. It is the former name of RequestParser.
-//
-// Deprecated: Use RequestParser.
-type Requests = RequestParser
-
-// Responses parses successive responses, reusing its memory. It is the former name of ResponseParser.
-//
-// Deprecated: Use ResponseParser.
-type Responses = ResponseParser

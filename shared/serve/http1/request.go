@@ -51,8 +51,11 @@ func ReadRequest(ctx context.Context, b []byte) (r *http.Request, size int) {
 	return new(RequestParser).Read(ctx, b)
 }
 
-// RequestParser parses successive requests, reusing its memory. The zero value is ready for use.
-type RequestParser struct {
+// RequestParser is the preferred name of Requests.
+type RequestParser = Requests
+
+// Requests parses successive requests, reusing its memory. The zero value is ready for use.
+type Requests struct {
 	request http.Request
 	url     url.URL
 	body    Body
@@ -60,7 +63,7 @@ type RequestParser struct {
 }
 
 // Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
-func (p *RequestParser) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
+func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0
@@ -123,7 +126,7 @@ func parseRequestLine(line string) (method, target string, ok bool) {
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
 // nil if the target is invalid.
-func (p *RequestParser) parseTarget(target string) *url.URL {
+func (p *Requests) parseTarget(target string) *url.URL {
 	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {

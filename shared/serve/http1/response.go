@@ -21,8 +21,11 @@ func ReadResponse(r *bufio.Reader) *http.Response {
 	return resp
 }
 
-// ResponseParser parses successive responses, reusing its memory. The zero value is ready for use.
-type ResponseParser struct {
+// ResponseParser is the preferred name of Responses.
+type ResponseParser = Responses
+
+// Responses parses successive responses, reusing its memory. The zero value is ready for use.
+type Responses struct {
 	response http.Response
 	body     Body
 	parser   headerParser
@@ -31,7 +34,7 @@ type ResponseParser struct {
 // Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b.
-func (r *ResponseParser) Read(b []byte) (resp *http.Response, size int) {
+func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0

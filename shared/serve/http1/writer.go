@@ -22,11 +22,14 @@ const (
 
 var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
 
-// ResponseWriter writes the response to a simple request (see ReadRequest) exactly as net/http's server
+// ResponseWriter is the preferred name of Answer.
+type ResponseWriter = Answer
+
+// Answer writes the response to a simple request (see ReadRequest) exactly as net/http's server
 // would. It implements http.ResponseWriter, and supports flushing and deadlines through
 // http.ResponseController. A small response is sent in one write. Every response must be either completed
 // with End or abandoned with Drop.
-type ResponseWriter struct {
+type Answer struct {
 	conn         net.Conn
 	shuttingDown *atomic.Bool // set by the server when it shuts down; the connection is then not kept alive
 	header       http.Header
@@ -56,7 +59,7 @@ func NewResponseWriter(conn net.Conn, shuttingDown *atomic.Bool) *ResponseWriter
 }
 
 // Reset prepares the writer for another response after End or Drop, reusing its memory.
-func (w *ResponseWriter) Reset() {
+func (w *Answer) Reset() {
 	header := w.header
 	if len(header) > maxReusedFields {
 		header = make(http.Header, 8)
@@ -66,10 +69,10 @@ func (w *ResponseWriter) Reset() {
 }
 
 // Header implements http.ResponseWriter.
-func (w *ResponseWriter) Header() http.Header { return w.header }
+func (w *Answer) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *ResponseWriter) WriteHeader(status int) {
+func (w *Answer) WriteHeader(status int) {
 	if w.status != 0 {
 		return
 	}
@@ -140,7 +143,7 @@ func declaredLength(values []string) int64 {
 }
 
 // declareTrailers records the names in the Trailer field, each of whose values is a comma-separated list.
-func (w *ResponseWriter) declareTrailers(trailerFieldValues []string) {
+func (w *Answer) declareTrailers(trailerFieldValues []string) {
 	for _, list := range trailerFieldValues {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
@@ -152,13 +155,13 @@ func (w *ResponseWriter) declareTrailers(trailerFieldValues []string) {
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (w *ResponseWriter) allowsBody() bool {
+func (w *Answer) allowsBody() bool {
 	return w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
-func (w *ResponseWriter) appendFields(name string, values []string) {
+func (w *Answer) appendFields(name string, values []string) {
 	for _, c := range []byte(name) {
 		if c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ':' {
 			return
@@ -189,7 +192,7 @@ func appendStatusLine(b []byte, status int) []byte {
 
 // finishHeader chooses between Content-Length and chunked encoding, and ends the header. p is the start of
 // the body, or all of it if isWholeBody is set.
-func (w *ResponseWriter) finishHeader(p []byte, isWholeBody bool) {
+func (w *Answer) finishHeader(p []byte, isWholeBody bool) {
 	w.headerUnfinished = false
 	if !w.skipSniffing && len(p) > 0 {
 		w.pendingOutput = AppendField(w.pendingOutput, "Content-Type", http.DetectContentType(p))
@@ -235,7 +238,7 @@ func dateLine() string {
 }
 
 // Write implements http.ResponseWriter.
-func (w *ResponseWriter) Write(p []byte) (int, error) {
+func (w *Answer) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -261,7 +264,7 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 // startBody finishes the header if it is unfinished, and writes the buffered start of the body. nextData is
 // the data that will follow, and is used only to detect the content type. isWholeBody means that nothing
 // follows the buffered data, so that the body's length is known.
-func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
+func (w *Answer) startBody(nextData []byte, isWholeBody bool) {
 	if !w.headerUnfinished {
 		return
 	}
@@ -275,7 +278,7 @@ func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
-func (w *ResponseWriter) writeBody(p []byte) {
+func (w *Answer) writeBody(p []byte) {
 	if len(p) == 0 {
 		return
 	}
@@ -295,7 +298,7 @@ func (w *ResponseWriter) writeBody(p []byte) {
 }
 
 // flush sends the buffered output.
-func (w *ResponseWriter) flush() {
+func (w *Answer) flush() {
 	if len(w.pendingOutput) > 0 && w.err == nil {
 		_, w.err = w.conn.Write(w.pendingOutput)
 	}
@@ -303,7 +306,7 @@ func (w *ResponseWriter) flush() {
 }
 
 // FlushError sends the header and all buffered data. It is called by http.ResponseController.
-func (w *ResponseWriter) FlushError() error {
+func (w *Answer) FlushError() error {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -313,20 +316,20 @@ func (w *ResponseWriter) FlushError() error {
 }
 
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
-func (w *ResponseWriter) SetReadDeadline(t time.Time) error {
+func (w *Answer) SetReadDeadline(t time.Time) error {
 	w.hasDeadline = true
 	return w.conn.SetReadDeadline(t)
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
-func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
+func (w *Answer) SetWriteDeadline(t time.Time) error {
 	w.hasDeadline = true
 	return w.conn.SetWriteDeadline(t)
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must
 // not be used afterwards.
-func (w *ResponseWriter) End() (reusable bool) {
+func (w *Answer) End() (reusable bool) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -353,7 +356,7 @@ func (w *ResponseWriter) End() (reusable bool) {
 var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
-func (w *ResponseWriter) Drop() {
+func (w *Answer) Drop() {
 	// A buffer that has grown far beyond its initial size is left to the garbage collector.
 	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 4*writeBufferSize {
 		*w.pooledBuffer = w.pendingOutput[:0]
