@@ -13,7 +13,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -357,98 +356,6 @@ func (c *Cluster) Kill(name string) {
 	})
 }
 
-// Info is the part of the response to GET /cluster that tests use. Queue is the Raft status of the queue
-// nodes. Scaler names the elected scaler, whose Epoch increases when the leadership changes.
-type Info struct {
-	Queue struct {
-		Leader       string
-		Term         uint64
-		AppliedIndex uint64
-		Members      []struct{ Name string }
-	}
-	Scaler struct {
-		Leader string
-		Epoch  uint64
-	}
-	Edges []struct{ Name string }
-}
-
-// Info fetches /cluster from an edge.
-func (c *Cluster) Info(edgeIndex int) (Info, error) {
-	var info Info
-	status, body, err := c.Get(edgeIndex, "/cluster")
-	if err != nil {
-		return info, err
-	}
-	if status != 200 {
-		return info, fmt.Errorf("GET /cluster: %d %s", status, body)
-	}
-	return info, json.Unmarshal(body, &info)
-}
-
-// QueueLeader waits until the given edge names a Raft leader among the queue nodes and that node is running.
-// It returns the node's name.
-func (c *Cluster) QueueLeader(edgeIndex int) string {
-	c.t.Helper()
-	var leader string
-	c.Eventually(15*time.Second, "a queue leader", func() error {
-		info, err := c.Info(edgeIndex)
-		if err == nil && (info.Queue.Leader == "" || c.PID(info.Queue.Leader) == 0) {
-			err = fmt.Errorf("leader %q", info.Queue.Leader)
-		}
-		leader = info.Queue.Leader
-		return err
-	})
-	return leader
-}
-
-// ScalerLeader waits until the given edge reports a leading scaler that is running, and returns the scaler's
-// name.
-func (c *Cluster) ScalerLeader(edgeIndex int) string {
-	c.t.Helper()
-	var leader string
-	c.Eventually(20*time.Second, "a scaler leader", func() error {
-		info, err := c.Info(edgeIndex)
-		if err == nil && (info.Scaler.Leader == "" || c.PID(info.Scaler.Leader) == 0) {
-			err = fmt.Errorf("leader %q", info.Scaler.Leader)
-		}
-		leader = info.Scaler.Leader
-		return err
-	})
-	return leader
-}
-
-// Get sends a GET request to an edge and returns the response's status and body.
-func (c *Cluster) Get(edgeIndex int, path string) (int, []byte, error) {
-	return c.Do(edgeIndex, http.MethodGet, path, nil, nil)
-}
-
-// Do sends a request to an edge and returns the response's status and body.
-func (c *Cluster) Do(edgeIndex int, method, path string, header http.Header, body []byte) (int, []byte, error) {
-	status, _, respBody, err := c.Send(edgeIndex, method, path, header, body)
-	return status, respBody, err
-}
-
-// Send is like Do but also returns the response header.
-func (c *Cluster) Send(
-	edgeIndex int, method, path string, header http.Header, body []byte,
-) (int, http.Header, []byte, error) {
-	req, err := http.NewRequestWithContext(c.t.Context(), method, c.URL(edgeIndex)+path, bytes.NewReader(body))
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	for k, v := range header {
-		req.Header[k] = v
-	}
-	res, err := Client.Do(req)
-	if err != nil {
-		return 0, nil, nil, err
-	}
-	defer res.Body.Close()
-	respBody, err := io.ReadAll(res.Body)
-	return res.StatusCode, res.Header, respBody, err
-}
-
 // Eventually polls check until it returns nil, and fails the test if that takes longer than timeout.
 // description names the awaited condition in the failure message.
 func (c *Cluster) Eventually(timeout time.Duration, description string, check func() error) {
@@ -463,25 +370,6 @@ func Poll(ctx context.Context, timeout time.Duration, check func() error) error 
 	return testkit.Poll(ctx, timeout, 20*time.Millisecond, check)
 }
 
-// CheckNothingLeft fails the test if any process that has belonged to the stack is still alive.
-func (c *Cluster) CheckNothingLeft() {
-	c.t.Helper()
-	err := Poll(context.Background(), 5*time.Second, func() error {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		for pid, startTicks := range c.startTicksByPID {
-			if processStartTicks(pid) == startTicks {
-				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-				return fmt.Errorf("process %d survived: %s", pid, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		c.t.Error(err)
-	}
-}
-
 // checkRaces fails the test if the race detector wrote a report for any program.
 func (c *Cluster) checkRaces() {
 	reports, _ := filepath.Glob(filepath.Join(c.State, raceReportPrefix+".*"))
@@ -491,23 +379,6 @@ func (c *Cluster) checkRaces() {
 			c.t.Errorf("reading a report of the race detector: %v", err)
 		}
 		c.t.Errorf("%s: %s", filepath.Base(path), report)
-	}
-}
-
-// trackProcesses records all running processes for CheckNothingLeft.
-func (c *Cluster) trackProcesses() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, name := range c.Names("") {
-		c.trackProcess(c.PID(name))
-	}
-}
-
-// trackProcess records a process and its start time, unless it has already exited. The caller must hold
-// c.mu.
-func (c *Cluster) trackProcess(pid int) {
-	if startTicks := processStartTicks(pid); startTicks != "" {
-		c.startTicksByPID[pid] = startTicks
 	}
 }
 
@@ -541,58 +412,6 @@ func (c *Cluster) dumpLogs() {
 func lastLines(text string, count int) string {
 	allLines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	return strings.Join(allLines[max(0, len(allLines)-count):], "\n")
-}
-
-// processStartTicks returns the start time of a process in clock ticks since boot, which together with the
-// pid identifies the process uniquely. It returns "" for a zombie or a process that does not exist.
-func processStartTicks(pid int) string {
-	state, startTicks := readProcStat(pid)
-	if state == "Z" {
-		return ""
-	}
-	return startTicks
-}
-
-// readProcStat returns a process's state letter and start time, fields 3 and 22 of /proc/PID/stat. Both are
-// empty if the process does not exist.
-func readProcStat(pid int) (state, startTicks string) {
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return "", ""
-	}
-	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
-	if len(fields) < 20 {
-		return "", ""
-	}
-	return fields[0], fields[19]
-}
-
-// StartedAt returns the time at which a process started, with a resolution of 10 ms.
-func StartedAt(pid int) (time.Time, error) {
-	ticks, err := strconv.ParseInt(processStartTicks(pid), 10, 64)
-	if err != nil {
-		return time.Time{}, fmt.Errorf("no process %d", pid)
-	}
-	raw, err := os.ReadFile("/proc/uptime")
-	if err != nil {
-		return time.Time{}, err
-	}
-	uptimeSeconds, err := strconv.ParseFloat(strings.Fields(string(raw))[0], 64)
-	if err != nil {
-		return time.Time{}, err
-	}
-	bootedAt := time.Now().Add(-time.Duration(uptimeSeconds * float64(time.Second)))
-	return bootedAt.Add(time.Duration(ticks) * 10 * time.Millisecond), nil
-}
-
-// CheckAlive fails the test if any of the named processes is not running.
-func (c *Cluster) CheckAlive(names ...string) {
-	c.t.Helper()
-	for _, name := range names {
-		if c.PID(name) == 0 {
-			c.t.Errorf("%s is not running", name)
-		}
-	}
 }
 
 // Log returns the current contents of the named process's log file.
