@@ -100,7 +100,7 @@ func TestRealApplications(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if exec.CommandContext(t.Context(), "sh", "-c", app.dependencyCheck).Run() != nil {
-				t.Skipf("`%s` fails here", app.dependencyCheck)
+				t.Skipf("the application is not installed: `%s` failed", app.dependencyCheck)
 			}
 			var shellPID atomic.Int64
 			// p is a temporary directory to watch. A report is the path of a file that Watch considers

@@ -114,7 +114,7 @@ func parseScaleRequest(
 	}
 	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
 		maxReplicas > 0 && requestedReplicas > maxReplicas {
-		//nolint:staticcheck // as above
+		//nolint:staticcheck // starts with a JSON field name
 		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s",
 			requestedReplicas, minReplicas, maxReplicasText, f.Name())
 	}

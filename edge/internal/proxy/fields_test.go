@@ -24,7 +24,7 @@ func FuzzFields(f *testing.F) {
 		received, err := http.ReadRequest(
 			bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\nA: a\r\n" + input + "\r\n\r\n")))
 		if err != nil {
-			t.Skip()
+			t.Skip("net/http rejects this request")
 		}
 		x := &exchange{inboundHeaderInfo: header.Request{
 			Header: received.Header, Host: received.Host, PeerIP: "203.0.113.5", FromTrustedProxy: fromTrustedProxy,

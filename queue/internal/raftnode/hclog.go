@@ -50,6 +50,6 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		if suppressedCount > 0 {
 			args = append(args, "repeated", suppressedCount)
 		}
-		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // as above
+		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // the library's message
 	})
 }

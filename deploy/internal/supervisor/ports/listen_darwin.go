@@ -90,7 +90,7 @@ func SocketsHeldBy(pids []int, sockets []Socket) (held []Socket) {
 
 // commandLine returns the arguments of a process, or "" if it has exited.
 func commandLine(pid int) string {
-	//nolint:errcheck // see ListListeners
+	//nolint:errcheck // ps fails if the process has exited, and the result is then empty
 	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output()
 	return string(out)
 }
@@ -104,7 +104,7 @@ func FindOwner(socket Socket) (pid int, name string) {
 
 // HasConnections reports whether a local TCP port has an established connection.
 func HasConnections(port int) bool {
-	//nolint:errcheck // fails if there is none
+	//nolint:errcheck // lsof fails if there is no connection
 	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output()
 	return len(out) > 0
 }

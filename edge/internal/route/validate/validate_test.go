@@ -148,7 +148,7 @@ func FuzzCheck(f *testing.F) {
 	f.Add("GET", "/a//../b", "X", "y", "own")
 	f.Fuzz(func(t *testing.T, method, target, name, value, hostFunction string) {
 		if hostFunction != "" && !function.ValidName(hostFunction) { // the function table has only valid names
-			t.Skip()
+			t.Skip("invalid function name")
 		}
 		header := map[string][]string{name: {value}}
 		r, refusal := validate.Check(validate.Request{
