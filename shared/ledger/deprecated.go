@@ -5,15 +5,15 @@ import "github.com/slimfaas/slimfaas/shared/wire"
 // Keep writes the result of a finished run. It is the former name of Save.
 //
 // Deprecated: Use Save.
-func (f EndsFolder) Keep(result wire.LocalRun) error {
-	return f.Save(result)
+func (d EndsFolder) Keep(result wire.LocalRun) error {
+	return d.Save(result)
 }
 
 // Forget deletes the result of a run. It is the former name of Remove.
 //
 // Deprecated: Use Remove.
-func (f EndsFolder) Forget(name string) error {
-	return f.Remove(name)
+func (d EndsFolder) Forget(name string) error {
+	return d.Remove(name)
 }
 
 // Keep replaces the file's contents with results. It is the former name of Save.
