@@ -23,7 +23,7 @@ test: unit integration-short ## test the packages, then real processes
 test-long: integration-long ## the tests on real processes which take long
 lint: linters ## formatters, vet, linters, and references of pages and comments that lead nowhere
 generate: protobuf docs ## generated code and pages
-up: compose-up ## the whole system in containers (docs/compose.md): EDGES=3 for three edges, each on its own port
+up: compose-up ## the whole system in containers (docs/guides/docker.md): EDGES=3 for three edges, each on its own port
 down: compose-down ## end the containers and keep their data; COMPOSE_DOWN=-v removes the data, too
 
 list_targets = awk -F':.*\#\# ' 'FNR == 1 && NR > 1 { print FILENAME } /^[a-z0-9-]+:.*\#\# / { printf "  %-17s %s\n", $$1, $$2 }'

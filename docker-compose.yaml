@@ -1,4 +1,4 @@
-# SlimFaas with nothing but Docker: `make up`, or `docker compose up -d`; then http://localhost:30021. docs/compose.md explains it.
+# SlimFaas with nothing but Docker: `make up`, or `docker compose up -d`; then http://localhost:30021. docs/guides/docker.md explains it.
 #
 # Any container on the network `slimfaas` with the label SlimFaas/Function: "true" is a function, in this project or in another one.
 
@@ -114,7 +114,7 @@ services:
       EDGE_OPERATOR_CIDRS: gateway # this machine, through the second port below
       EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # as below
       EDGE_DRAIN: 15s
-      Data__DefaultVisibility: Public # whoever reaches the first port may read and write /data (docs/data.md)
+      Data__DefaultVisibility: Public # whoever reaches the first port may read and write /data (docs/guides/data.md)
       GOMEMLIMIT: 400MiB
     ports:
       # As many ports as there are edges: of more, the engine gives an edge another one at each restart.

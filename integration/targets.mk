@@ -54,7 +54,7 @@ fuzz: ## each fuzz target for FUZZTIME (20s), or the targets whose names begin w
 	      $(if $(WORKERS),-parallel $(WORKERS)) ./$$(dirname $$f); \
 	  done; \
 	done
-apps: build ## real applications (docs/apps.md) behind the local stack; names what to install; RUN=regexp
+apps: build ## real applications (docs/guides/applications.md) behind the local stack; names what to install; RUN=regexp
 	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
@@ -73,7 +73,7 @@ timing: build $(BASE_BIN) ## the figures which a race detector would spoil; or B
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_BASE_BIN=$(BASE_BIN) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
-surface: build ## integration/surface/list.txt anew: all that people can build on (docs/develop/develop.md)
+surface: build ## integration/surface/list.txt anew: all that people can build on (docs/development/developing.md)
 	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(CURDIR)/bin $(processes) -run '^TestSurface$$' ./surface
 upgrade_tests = $(if $(BACK),-run '^Test(UpgradeUnderLoad$$|Downgrade)',-skip '^TestDowngrade')
 upgrade: build $(BASE_BIN) ## our programs replace those of BASE=REF under load, in three orders; BACK=1: the way back

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Restores the SlimFaas queue in NAMESPACE from a backup, for overlays and the Helm chart alike (docs/operations.md).
+# Restores the SlimFaas queue in NAMESPACE from a backup, for overlays and the Helm chart alike (docs/operations/queue.md).
 # It stops the queue, restores every node's volume in a temporary pod, and starts the queue again. Each volume keeps its old data
 # in a directory before-restore-*. After a failure, run it again.
 set -eu

@@ -1,4 +1,4 @@
-# For docker-compose.yaml, where each program shows its metrics on port 9090, and for the all-in-one container: docs/observability.md.
+# For docker-compose.yaml, where each program shows its metrics on port 9090, and for the all-in-one container: docs/operations/monitoring.md.
 # Only one of the two jobs finds its names. Prometheus warns about those of the other, which does no harm.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [slimfaas-rules.yaml]

@@ -1,5 +1,5 @@
-# Alert rules for Prometheus, one for each thing that should wake a person; docs/observability.md says how to load them. The line to type
-# is in the text: "slimfaas" is the command of docs/command.md.
+# Alert rules for Prometheus, one for each thing that should wake a person; docs/operations/monitoring.md says how to load them. The line to type
+# is in the text: "slimfaas" is the command of docs/guides/command-line.md.
 #
 # "for: 10s" means two evaluations in a row: a leader that changes is seen once.
 groups:

@@ -1,4 +1,4 @@
-# SlimFaas behind the Gateway API in Kubernetes, here with Traefik (v3). docs/behind-a-proxy.md says why each line is
+# SlimFaas behind the Gateway API in Kubernetes, here with Traefik (v3). docs/operations/reverse-proxy.md says why each line is
 # there. It belongs into the namespace of SlimFaas: kubectl -n slimfaas-demo apply -f gateway.yaml
 # Traefik needs these arguments (additionalArguments in the values of its chart), where web is the entry point whose port
 # is below:

@@ -1,5 +1,5 @@
 # SlimFaas behind ingress-nginx in Kubernetes, for who still has it: it is retired, and gets no fixes any more.
-# gateway.yaml is for new clusters. docs/behind-a-proxy.md says why each line is there. It belongs into the namespace of
+# gateway.yaml is for new clusters. docs/operations/reverse-proxy.md says why each line is there. It belongs into the namespace of
 # SlimFaas: kubectl -n slimfaas-demo apply -f ingress-nginx.yaml
 # The edge believes the controller by the exact addresses that it calls from:
 # EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32

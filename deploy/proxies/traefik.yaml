@@ -1,5 +1,5 @@
 # SlimFaas behind Traefik (v3): the routes, as a file for its file provider. Traefik's own configuration needs some
-# lines, too: they are in traefik-static.yaml. docs/behind-a-proxy.md says why each line is there.
+# lines, too: they are in traefik-static.yaml. docs/operations/reverse-proxy.md says why each line is there.
 # The edge: EDGE_TRUSTED_PROXIES=127.0.0.1/32 (the address Traefik calls it from; never a network in which functions
 # run).
 http:

@@ -14,10 +14,10 @@ import (
 // publish it for download.
 const notesFile = "notes.txt"
 
-// writeNotes writes the release notes: the behaviour changes from docs/upgrade.md, and the commits since the
+// writeNotes writes the release notes: the behaviour changes from docs/operations/upgrade.md, and the commits since the
 // last release.
 func (r *release) writeNotes(ctx context.Context) error {
-	upgradeGuide, err := os.ReadFile(filepath.Join(r.root, "docs/upgrade.md"))
+	upgradeGuide, err := os.ReadFile(filepath.Join(r.root, "docs/operations/upgrade.md"))
 	if err != nil {
 		return fmt.Errorf("reading the upgrade guide: %w", err)
 	}
@@ -36,8 +36,8 @@ func (r *release) writeNotes(ctx context.Context) error {
 		return err
 	}
 	baseURL := "https://github.com/slimfaas/slimfaas/blob/" + r.version + "/"
-	intro := "[How to install it](" + baseURL + "docs/install.md), and [how to upgrade](" + baseURL +
-		"docs/upgrade.md).\n\n"
+	intro := "[How to install it](" + baseURL + "docs/getting-started/install.md), and [how to upgrade](" + baseURL +
+		"docs/operations/upgrade.md).\n\n"
 	return r.writeText(notesFile, intro+"## What behaves otherwise\n\n"+makeLinksAbsolute(changes, baseURL)+
 		"\n\n## Commits since "+previousRelease+"\n\n"+commits)
 }
@@ -47,7 +47,7 @@ func latestChanges(upgradeGuide string) (previousRelease, changes string, err er
 	_, rest, found := strings.Cut(upgradeGuide, "\n### Since ")
 	previousRelease, rest, _ = strings.Cut(rest, "\n")
 	if !found {
-		return "", "", errors.New("docs/upgrade.md has no section that begins with `### Since COMMIT`")
+		return "", "", errors.New("docs/operations/upgrade.md has no section that begins with `### Since COMMIT`")
 	}
 	changes, _, _ = strings.Cut(rest, "\n### ")
 	changes, _, _ = strings.Cut(changes, "\n## ")
@@ -57,13 +57,13 @@ func latestChanges(upgradeGuide string) (previousRelease, changes string, err er
 // relativeLink matches a Markdown link to another file of the repository.
 var relativeLink = regexp.MustCompile(`\]\(([^):]+)\)`)
 
-// makeLinksAbsolute rewrites the relative links of a text from docs/upgrade.md. baseURL is the URL of the
+// makeLinksAbsolute rewrites the relative links of a text from docs/operations/upgrade.md. baseURL is the URL of the
 // repository's root.
 func makeLinksAbsolute(text, baseURL string) string {
 	return relativeLink.ReplaceAllStringFunc(text, func(link string) string {
 		linkTarget := relativeLink.FindStringSubmatch(link)[1]
 		if strings.HasPrefix(linkTarget, "#") {
-			return "](" + baseURL + "docs/upgrade.md" + linkTarget + ")"
+			return "](" + baseURL + "docs/operations/upgrade.md" + linkTarget + ")"
 		}
 		return "](" + baseURL + "docs/" + linkTarget + ")"
 	})

@@ -178,7 +178,7 @@ func TestReleaseNotesUseNewestUpgradeGuideSection(t *testing.T) {
 	if err != nil || since != "abc" {
 		t.Errorf("since %q, %v", since, err)
 	}
-	want := "See [this](https://h/docs/overview.svg), [that](https://h/docs/upgrade.md#there) and " +
+	want := "See [this](https://h/docs/overview.svg), [that](https://h/docs/operations/upgrade.md#there) and " +
 		"[them](https://example.com/)."
 	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

@@ -5,6 +5,6 @@
 // result is printed on a line that starts with the word "figure", with its ratio to a peer's result and
 // whether that ratio meets the benchmark's threshold.
 //
-// Run the suite with `make bench`; docs/develop/testing.md explains the output. The tests need the build tag
+// Run the suite with `make bench`; docs/development/testing.md explains the output. The tests need the build tag
 // "bench".
 package bench

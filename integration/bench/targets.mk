@@ -5,7 +5,7 @@ bench_test = cd integration && SLIMFAAS_BIN=$(CURDIR)/bin go test -tags bench -c
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
 AGAINST := $(if $(BASE),-against $(BASE_BIN))
 
-bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/develop/testing.md)
+bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/development/testing.md)
 bench-queue: build $(BASE_BIN) ## the queue against JetStream, or BASE=REF: LENGTH=3s of an interval, ROUNDS=5
 	@$(bench_test) -timeout 20m -run '^TestBenchQueue' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
@@ -17,7 +17,7 @@ bench-edge: build $(BASE_BIN) ## the edge against its peers, or BASE=REF: LENGTH
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
 	@$(if $(BASE),,go test -tags bench -count=1 -run '$(or $(RUN),^TestBench)' -v \
 	  ./edge/internal/proxy/eventloop | $(figures))
-bench-scale: build ## autoscaling against Knative's rule, in a flash crowd, and its cost (docs/scaling.md)
+bench-scale: build ## autoscaling against Knative's rule, in a flash crowd, and its cost (docs/guides/autoscaling.md)
 	@go test -tags bench -count=1 -p 1 -timeout 20m -run '^Test(Bench|RandomHistories)' -v \
 	  ./scaler/internal/decide/scale ./scaler/internal/controller | $(figures)
 	@$(bench_test) -timeout 20m -run '^TestBenchTriggers$$' -args -rounds $(ROUNDS) | $(figures)

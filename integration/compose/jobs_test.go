@@ -53,10 +53,10 @@ func waitForJobState(t *testing.T, job, id string, states ...string) (run jobRun
 	return run
 }
 
-// testJobsExample runs the Docker example in docs/jobs.md. It substitutes the demo image for busybox, which
+// testJobsExample runs the Docker example in docs/guides/jobs.md. It substitutes the demo image for busybox, which
 // cannot be pulled here.
 func testJobsExample(t *testing.T, s *stack) {
-	page, err := os.ReadFile("../../docs/jobs.md")
+	page, err := os.ReadFile("../../docs/guides/jobs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,14 +19,14 @@ e2e-compose: build ## docker-compose.yaml on a real engine (root; docker.io and 
 	@cd integration/compose && $$(docker version >/dev/null 2>&1 || echo ./engine.sh) \
 	  bash -euc '$(images_of_bin) && $(COMPOSE_TESTS)'
 	@$(if $(RUN),,$(MAKE) --no-print-directory e2e-podman)
-e2e-podman: # the example of docs/compose.md on a private Podman, with the binaries that e2e-compose built
+e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the binaries that e2e-compose built
 	@if [ "$$(id -u)" != 0 ] || ! command -v podman >/dev/null; then \
 	  echo "not tried on Podman: that needs root, and Debian's podman, netavark and aardvark-dns"; exit; fi; \
 	cd integration/compose && ENGINE=podman COMPOSE="$(COMPOSE)" \
 	  ./engine.sh bash -euc '$(images_of_bin) ONLY="slimfaas demo-function" && $(PODMAN_TESTS)'
 e2e-compose-full: export SLIMFAAS_FULL := 1
 e2e-compose-full: COMPOSE_TIMEOUT := 2h
-e2e-compose-full: e2e-compose ## the same with the sizes of docs/compose.md
+e2e-compose-full: e2e-compose ## the same with the sizes of docs/guides/docker.md
 e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose
 e2e-compose-v5: bin/tools/docker-compose e2e-compose ## the small tests with Compose v5, built from source
 bin/tools/docker-compose: .tools/compose/go.mod

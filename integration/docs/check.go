@@ -25,7 +25,7 @@ type repository struct {
 }
 
 // decisionsPage has a numbered heading for each architecture decision record (ADR).
-const decisionsPage = "docs/develop/decisions.md"
+const decisionsPage = "docs/development/decisions.md"
 
 var (
 	// checkedFilePattern matches the paths of the files whose references are checked.

@@ -42,7 +42,7 @@ func compatibilityFunctions() []harness.Function {
 // functionCount is the number of functions in the cluster.
 //
 // Labels such as A12 are the numbers of the compatibility cases. The remaining cases are unit tests, or are
-// listed in docs/compatibility.md with the reason for the difference.
+// listed in docs/reference/compatibility.md with the reason for the difference.
 func testCompatibilityCases(t *testing.T, c *cluster.Cluster, records harness.Records, functionCount int) {
 	lastRequest := func() harness.Record {
 		all := records.Requests(t, "fibonacci")

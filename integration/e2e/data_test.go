@@ -345,10 +345,10 @@ func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
 	data.Expect("GET sets/secret", "", 200, "x")
 }
 
-// testDataDocExamples runs the commands of docs/data.md in a shell. A comment after a command gives the start
+// testDataDocExamples runs the commands of docs/guides/data.md in a shell. A comment after a command gives the start
 // of its expected output.
 func testDataDocExamples(data harness.DataClient) {
-	page, err := os.ReadFile("../../docs/data.md")
+	page, err := os.ReadFile("../../docs/guides/data.md")
 	if err != nil {
 		data.T.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Two edges behind a balancer are restarted in turn, several times. No call may fail or be interrupted. This
-// is fault E13 in docs/develop/testing.md.
+// is fault E13 in docs/development/testing.md.
 func TestChaosEdgeRollingRestart(t *testing.T) {
 	rounds, callsPerSecond, restartInterval := 3, 100, 500*time.Millisecond
 	if os.Getenv("SLIMFAAS_FULL") != "" {

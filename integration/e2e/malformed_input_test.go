@@ -22,7 +22,7 @@ import (
 )
 
 // TestChaosInput sends malformed and abusive traffic to one edge, which must be unaffected afterwards. Labels
-// such as E3 refer to the faults in docs/develop/testing.md.
+// such as E3 refer to the faults in docs/development/testing.md.
 func TestChaosInput(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	records := harness.NewRecords(t)

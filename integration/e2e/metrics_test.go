@@ -40,7 +40,7 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 	notMetricPattern := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
 	var referringFiles []string
 	for _, pattern := range []string{
-		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md",
+		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/*/*.md",
 		"../../*.md",
 	} {
 		found, _ := filepath.Glob(pattern)

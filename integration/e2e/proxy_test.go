@@ -176,7 +176,7 @@ var proxyHeaders = []string{
 	"X-Forwarded-Preferred-Username", "X-Forwarded-Access-Token",
 }
 
-// TestBehindProxies runs the examples of docs/behind-a-proxy.md. With SLIMFAAS_FULL=1, calls, uploads,
+// TestBehindProxies runs the examples of docs/operations/reverse-proxy.md. With SLIMFAAS_FULL=1, calls, uploads,
 // streams and sockets last 70 s, beyond the 60 s timeout of many proxies, and uploads are 200 MiB.
 func TestBehindProxies(t *testing.T) {
 	externalIP := cluster.ExternalAddress(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestChaosDiskErrors injects fsync errors (fault Q8 in docs/develop/testing.md) on a single queue node,
+// TestChaosDiskErrors injects fsync errors (fault Q8 in docs/development/testing.md) on a single queue node,
 // where no other node can take over.
 func TestChaosDiskErrors(t *testing.T) {
 	harness.LimitedParallel(t)
@@ -58,7 +58,7 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 
 // The disk of the only queue node fails briefly and an fsync reports the error, but the kernel keeps the data
 // in its cache and marks it as written. No call accepted before or after may be lost when that cache is
-// dropped. This is fault Q9 in docs/develop/testing.md.
+// dropped. This is fault Q9 in docs/development/testing.md.
 func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)

@@ -158,7 +158,7 @@ func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float6
 func nodeDir(c *cluster.Cluster, node string) string { return filepath.Join(c.State, node) }
 
 // The disk fills up on the leader, then on a follower, then on all nodes. This is fault Q6 in
-// docs/develop/testing.md.
+// docs/development/testing.md.
 func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)

@@ -17,14 +17,14 @@ var (
 	idFieldPattern       = regexp.MustCompile(`"Id":"([^"]+)"`)
 )
 
-// TestJobsDocExamples runs the commands that docs/jobs.md shows for the local stack. Where the page gives no
+// TestJobsDocExamples runs the commands that docs/guides/jobs.md shows for the local stack. Where the page gives no
 // status, any 2xx is accepted.
 func TestJobsDocExamples(t *testing.T) {
 	harness.LimitedParallel(t)
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
-	page, err := os.ReadFile("../../docs/jobs.md")
+	page, err := os.ReadFile("../../docs/guides/jobs.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestJobsDocExamples(t *testing.T) {
 		_, manifest, hasManifest := strings.Cut(section, "```yaml\n")
 		manifest, _, _ = strings.Cut(manifest, "```")
 		if !found || !hasManifest {
-			t.Fatalf("docs/jobs.md has no section %q with a manifest", heading)
+			t.Fatalf("docs/guides/jobs.md has no section %q with a manifest", heading)
 		}
 		file := filepath.Join(t.TempDir(), "mine.yaml")
 		if err := os.WriteFile(file, []byte(manifest), 0o600); err != nil {

@@ -24,7 +24,7 @@ import (
 var keepAllHistoryEnv = []string{"QUEUE_HISTORY_AGE=24h", "QUEUE_HISTORY_COUNT=0"}
 
 // TestChaosQueue injects one type of queue fault after another, each under its own load. In a small run the
-// subtests share a cluster. Labels such as Q1 refer to the faults in docs/develop/testing.md.
+// subtests share a cluster. Labels such as Q1 refer to the faults in docs/development/testing.md.
 func TestChaosQueue(t *testing.T) {
 	harness.LimitedParallel(t)
 	startCluster := func(t *testing.T) *cluster.Cluster {

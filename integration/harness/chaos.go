@@ -9,7 +9,7 @@ import (
 )
 
 // Chaos configures a fault-injection test: it is the source of the test's random choices, and it selects how
-// much load the test generates (see docs/develop/testing.md).
+// much load the test generates (see docs/development/testing.md).
 //
 // The seed is logged, and SEED=n repeats the same random choices, although the processes may still behave
 // differently.

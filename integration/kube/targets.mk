@@ -30,7 +30,7 @@ e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: KUBE_TIMEOUT := 3h
 e2e-kube-full: export HELM := $(CURDIR)/bin/helm
 e2e-kube-full: KUBE_TESTS += && cd ../helm && $(CURDIR)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
-e2e-kube-full: bin/helm e2e-kube ## the same with the sizes of docs/develop/testing.md, and the Helm chart
+e2e-kube-full: bin/helm e2e-kube ## the same with the sizes of docs/development/testing.md, and the Helm chart
 bin/helm: FORCE
 	@cd integration/kube/helm && GOWORK=off go build -o $(CURDIR)/bin/helm helm.sh/helm/v3/cmd/helm && \
 	  GOWORK=off go test -c -o $(CURDIR)/bin/kube-helm.test .

@@ -93,4 +93,4 @@ func TestSurface(t *testing.T) {
 }
 
 const listHeader = "# All that people can build on, one fact a line. `make surface` writes this file: " +
-	"see docs/develop/develop.md.\n"
+	"see docs/development/developing.md.\n"

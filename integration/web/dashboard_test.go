@@ -98,7 +98,7 @@ func dashboardURL(c *cluster.Cluster, edge int) string {
 	return fmt.Sprintf("http://127.0.0.1:%d", c.Ports()[fmt.Sprint("edge-", edge)]["internal"])
 }
 
-// TestDashboard checks the behavior in docs/dashboard.md while the functions of a real stack wake, work, fail
+// TestDashboard checks the behavior in docs/operations/dashboard.md while the functions of a real stack wake, work, fail
 // and sleep.
 func TestDashboard(t *testing.T) {
 	b := startBrowser(t)

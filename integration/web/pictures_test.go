@@ -25,7 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestPictures writes the screenshots for docs/dashboard.md and the README to the directory
+// TestPictures writes the screenshots for docs/operations/dashboard.md and the README to the directory
 // SLIMFAAS_PICTURES. Run it with `make pictures`.
 func TestPictures(t *testing.T) {
 	dir := os.Getenv("SLIMFAAS_PICTURES")

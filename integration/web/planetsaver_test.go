@@ -74,7 +74,7 @@ func TestPlanetSaverWakesFunctionsCrossOrigin(t *testing.T) {
 	if delay > maxDisplayLag {
 		t.Errorf("the overlay goes %v after the functions are ready", delay)
 	}
-	// Confirm the caveat about the library's default fetch option in docs/migrate-from-slimfaas.md.
+	// Confirm the caveat about the library's default fetch option in docs/operations/migrate-from-dotnet.md.
 	page.waitFor("calling fetch as a method of another object throws",
 		"({ fetch }).fetch('/').then(() => false, (error) => error instanceof TypeError)")
 }

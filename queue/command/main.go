@@ -26,7 +26,7 @@ const usage = `queue: one node of the SlimFaas queue
   queue version     print the version
   queue config-doc  print the documentation of the configuration
 
-operating a cluster (docs/operations.md; each explains itself with --help):
+operating a cluster (docs/operations/queue.md; each explains itself with --help):
 
 `
 

@@ -42,7 +42,7 @@ type orchestratorConfig struct {
 	Hosts          []string `env:"HOSTS" doc:"Which namespaces may use which host names for their functions (SlimFaas/Host): comma list of namespace=host, as in team-a=*.a.example.com,team-b=shop.example.com. A listed namespace uses only its own names. Other namespaces may take unlisted names, and the first keeps a name."`
 	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Let replicas and runs use private functions, jobs and data of every namespace, and publish events to all namespaces."`
 	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace this scaler runs in: of its Lease and its neighbours' pods. Empty: the pod's, else the kubeconfig's."`
-	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Jobs that no CronJob and no container describes, as JSON (docs/jobs.md). With Docker, docker-driver reads them."`
+	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Jobs that no CronJob and no container describes, as JSON (docs/guides/jobs.md). With Docker, docker-driver reads them."`
 	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig. Empty: the pod's service account, else what kubectl would use."`
 }
 

@@ -63,7 +63,7 @@ func (cs commandSet) clusterCommand() *cobra.Command {
 			for _, edge := range cluster.Edges {
 				edges = append(edges, edge.Name)
 			}
-			const noLeader = "NOBODY: `queue status` says more (docs/operations.md)"
+			const noLeader = "NOBODY: `queue status` says more (docs/operations/queue.md)"
 			return PrintTable(c.OutOrStdout(), [][]string{
 				{"asked", e.url},
 				{"installation", cluster.Installation},

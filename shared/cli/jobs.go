@@ -175,7 +175,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 			}
 			if len(table) == 1 {
 				fmt.Fprintln(c.OutOrStdout(),
-					withProgramName(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
+					withProgramName(c.Root(), "There are none yet. docs/guides/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
 				return nil
 			}
 			return PrintTable(c.OutOrStdout(), table)

@@ -28,7 +28,7 @@ var unusedDotnetSettingNotes = []struct{ key, note string }{
 	{"slimfaas:kuberneteswatch:", "the cluster is always watched, and needs no settings for it"},
 	{"slimfaas:exposelogs", "logs of functions are not shown yet"},
 	{"slimfaas:exposedatametadata", "operators see how much data there is, on the live page"},
-	{"slimfaas:deadletterqueue:", "dead calls are always kept, and only operators see them (docs/async.md)"},
+	{"slimfaas:deadletterqueue:", "dead calls are always kept, and only operators see them (docs/guides/async-calls.md)"},
 	{"slimfaas:streams:", "there are no durable streams yet"},
 	{"slimfaas:asyncbodyoffloadthresholdbytes", "the queue stores a body with its call, whatever its size"},
 	{"slimfaas:", "the original does not know it either, as of its release 0.88"},

@@ -1,4 +1,4 @@
-# Values for production. Copy this file, and create the namespaces and Secrets that it names (docs/kubernetes.md).
+# Values for production. Copy this file, and create the namespaces and Secrets that it names (docs/operations/kubernetes.md).
 registry: registry.example.com/slimfaas
 tag: your-tag
 watchNamespaces: [shop, blog]

@@ -34,7 +34,7 @@ edge:
     targetCPUUtilizationPercentage: 0
     # Metrics in the format of autoscaling/v2, which replace the CPU target.
     metrics: []
-  # Key files (docs/security.md) from Secrets of this namespace. key is the file's name in the Secret.
+  # Key files (docs/operations/security.md) from Secrets of this namespace. key is the file's name in the Secret.
   # Jobs cannot mount a Secret whose name starts with "slimfaas-".
   apiKeys:
     existingSecret: ""
@@ -65,7 +65,7 @@ edge:
   podLabels: {}
 
 queue:
-  # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in docs/kubernetes.md.
+  # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in docs/operations/kubernetes.md.
   replicas: 3
   # true: a node with an empty volume waits for `queue add` instead of founding a cluster. Not for a first installation.
   join: false
@@ -108,7 +108,7 @@ scaler:
   podAnnotations: {}
   podLabels: {}
 
-# true: the scaler may run jobs (docs/jobs.md) in the watched namespaces, within what an admission policy allows.
+# true: the scaler may run jobs (docs/guides/jobs.md) in the watched namespaces, within what an admission policy allows.
 jobs: false
 
 # true: the scaler may say which pods of a Deployment go first, so that Kubernetes stops none with calls.
@@ -139,7 +139,7 @@ service:
 # A fixed NodePort for port 5000, in a Service of its own; 0: none.
 nodePort: 0
 
-# An Ingress for the edges. docs/behind-a-proxy.md has the annotations that your controller needs, and says whom the edges must trust.
+# An Ingress for the edges. docs/operations/reverse-proxy.md has the annotations that your controller needs, and says whom the edges must trust.
 ingress:
   enabled: false
   className: ""

@@ -16,7 +16,7 @@ func TestKeysFromOtherToolsGetAHint(t *testing.T) {
 		{"functions", "dependsOn", "SlimFaas/DependsOn"},
 		{"functions", "depends_on", "SlimFaas/DependsOn"},
 		{"functions", "idle-timeout", "SlimFaas/TimeoutSecondBeforeSetReplicasMin"},
-		{"functions", "image", "docs/compose.md"},
+		{"functions", "image", "docs/guides/docker.md"},
 		{"functions", "SlimFaas/ReplicasMin", "under annotations"},
 		{"jobs", "cron", "SlimFaas/Schedules"},
 		{"jobs", "stop_grace_period", "shutdown: {timeoutSeconds"},

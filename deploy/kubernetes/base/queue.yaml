@@ -1,4 +1,4 @@
-# Three nodes of the queue. Their number is that of Raft members: changing replicas adds and removes nobody (docs/operations.md).
+# Three nodes of the queue. Their number is that of Raft members: changing replicas adds and removes nobody (docs/operations/queue.md).
 apiVersion: v1
 kind: Service
 metadata: {name: slimfaas-queue}
@@ -59,7 +59,7 @@ spec:
             - {name: QUEUE_MEMBERS, value: "slimfaas-queue-0=slimfaas-queue-0.slimfaas-queue:3262:3263:6222,slimfaas-queue-1=slimfaas-queue-1.slimfaas-queue:3262:3263:6222,slimfaas-queue-2=slimfaas-queue-2.slimfaas-queue:3262:3263:6222"}
             - {name: QUEUE_SECRETS_DIR, value: /secrets}
             - {name: GOMEMLIMIT, value: 1300MiB}
-            # The ConfigMap exists only while a lost volume is replaced (docs/operations.md). Creating it restarts no pod.
+            # The ConfigMap exists only while a lost volume is replaced (docs/operations/queue.md). Creating it restarts no pod.
             - {name: QUEUE_REJOIN, valueFrom: {configMapKeyRef: {name: slimfaas-queue-rejoin, key: installation, optional: true}}}
           ports:
             - {name: raft, containerPort: 3262}

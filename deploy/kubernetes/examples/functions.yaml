@@ -1,5 +1,5 @@
 # Functions to try an installation with, of our demo image: kubectl apply -f deploy/kubernetes/examples/functions.yaml
-# replicas are left out, as docs/kubernetes.md advises: new ones are awake, and sleep after their time.
+# replicas are left out, as docs/operations/kubernetes.md advises: new ones are awake, and sleep after their time.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -36,7 +36,7 @@ type config struct {
 func (c *config) Validate() error {
 	if kind := strings.ToLower(c.Orchestrator); kind != "" && kind != "docker" {
 		return fmt.Errorf("the orchestrator is %q, and this image has docker only; "+
-			"for Kubernetes apply deploy/kubernetes (docs/kubernetes.md)", c.Orchestrator)
+			"for Kubernetes apply deploy/kubernetes (docs/operations/kubernetes.md)", c.Orchestrator)
 	}
 	if !filepath.IsAbs(c.DataDir) {
 		return fmt.Errorf("%sDATA_DIR=%q is not absolute", envPrefix, c.DataDir)

@@ -65,7 +65,7 @@ func TestPublicPortPrefersPublicAddressToASPNetCoreURLs(t *testing.T) {
 
 func TestAnotherOrchestratorIsRefused(t *testing.T) {
 	if _, _, err := loadConfig([]string{"SlimFaas__Orchestrator=Kubernetes"}); err == nil ||
-		!strings.Contains(err.Error(), "docs/kubernetes.md") {
+		!strings.Contains(err.Error(), "docs/operations/kubernetes.md") {
 		t.Errorf("%v", err)
 	}
 }

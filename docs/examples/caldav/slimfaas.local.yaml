@@ -1,4 +1,4 @@
-# Calendars and address books with Radicale. docs/apps.md says why each line is here.
+# Calendars and address books with Radicale. docs/guides/applications.md says why each line is here.
 #   apt-get install radicale gunicorn    (or: pip install radicale gunicorn)
 #   make run MANIFEST=docs/examples/caldav/slimfaas.local.yaml STATE=.slimfaas/caldav
 #   then open http://calendar.localhost:30021 or http://localhost:30021/function/calendars/

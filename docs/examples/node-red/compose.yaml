@@ -1,4 +1,4 @@
-# Node-RED in a container. SlimFaas runs already (docs/compose.md).
+# Node-RED in a container. SlimFaas runs already (docs/guides/docker.md).
 #   docker compose up -d, then open http://nodered.localhost:30021
 services:
   nodered:

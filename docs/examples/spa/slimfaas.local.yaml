@@ -1,4 +1,4 @@
-# A single-page app with Vite, React and React Router. docs/apps.md says why each line is here.
+# A single-page app with Vite, React and React Router. docs/guides/applications.md says why each line is here.
 #   (cd docs/examples/spa && npm install && npm run build)
 #   make run MANIFEST=docs/examples/spa/slimfaas.local.yaml STATE=.slimfaas/spa
 #   then open http://shop.localhost:30021 or http://localhost:30021/function/shop-path/

@@ -1,4 +1,4 @@
-# WordPress and its database, both asleep until somebody reads the site. docs/apps.md says why each line is here.
+# WordPress and its database, both asleep until somebody reads the site. docs/guides/applications.md says why each line is here.
 #   docs/examples/wordpress/install.sh
 #   make run MANIFEST=docs/examples/wordpress/slimfaas.local.yaml STATE=.slimfaas/wordpress
 #   then open http://wp.localhost:30021 or http://localhost:30021/function/blog/

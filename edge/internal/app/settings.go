@@ -40,7 +40,7 @@ type Listen struct {
 	MaxHeaderBytes         int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Header names and values of one request, in bytes, at most 65536 (64 KiB, as Kerberos tokens may need); more is 431."`
 	MaxURIBytes            int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Path and query of one request, in bytes, at most 49152; more is 414."`
 	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Answer the operators' routes on the public listener, too, to operators on loopback (where EDGE_INTERNAL_CIDRS has it) and to holders of an operator's key."`
-	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Show the live page (docs/dashboard.md) at / of the internal listener."`
+	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Show the live page (docs/operations/dashboard.md) at / of the internal listener."`
 	EnablePprof            bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
 	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Answer /metrics on the public listener too, as the original does."`
 }
@@ -49,7 +49,7 @@ type Listen struct {
 type QueueLinks struct {
 	QueueAPIURLs []string `env:"QUEUE_API,required,notEmpty" doc:"APIs of the queue nodes, comma list of http://host:port; with certificates in the secrets directory they are reached by TLS, whatever the scheme."`
 	BusURLs      []string `env:"BUS_URLS,required,notEmpty" doc:"Buses of the queue nodes, comma list of nats://host:port; TLS as above."`
-	SecretsDir   string   `env:"SECRETS_DIR" doc:"Directory with bus-edge.seed and token-edge; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md). Empty: neither is presented (only for neighbours that ask for none)."`
+	SecretsDir   string   `env:"SECRETS_DIR" doc:"Directory with bus-edge.seed and token-edge; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md). Empty: neither is presented (only for neighbours that ask for none)."`
 	Insecure     bool     `env:"INSECURE" envDefault:"false" doc:"Allow links without TLS to queue nodes on other machines."`
 }
 
@@ -62,12 +62,12 @@ type Access struct {
 	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
 	OwnHosts         []string `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
 	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
-	KeysFile         string   `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
+	KeysFile         string   `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/operations/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
 	// MaxKeylessDelay is the longest delay that an external caller without an API key may request for an
 	// async call.
 	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
 	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
-	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
+	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
 
 	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default
 }

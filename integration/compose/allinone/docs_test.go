@@ -14,16 +14,16 @@ import (
 	"testing"
 )
 
-// readDocsSection returns the text of docs/compose.md from heading to the next heading.
+// readDocsSection returns the text of docs/guides/docker.md from heading to the next heading.
 func readDocsSection(t *testing.T, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/compose.md")
+	page, err := os.ReadFile("../../../docs/guides/docker.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, text, found := strings.Cut(string(page), "\n"+heading+"\n")
 	if !found {
-		t.Fatalf("docs/compose.md has no heading %q", heading)
+		t.Fatalf("docs/guides/docker.md has no heading %q", heading)
 	}
 	return regexp.MustCompile(`(?m)^#`).Split(text, 2)[0]
 }

@@ -1,4 +1,4 @@
-# Somebody's own project beside SlimFaas, as docs/compose.md shows it.
+# Somebody's own project beside SlimFaas, as docs/guides/docker.md shows it.
 services:
   shop:
     image: ${SHOP_IMAGE}

@@ -246,7 +246,7 @@ func TestMigrationGuideCommands(t *testing.T) {
 	if !isFullRun() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
-	p := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
+	p := openDocPage(t, "docs/operations/migrate-from-dotnet.md", "", "")
 	uninstallOverlay(t, demoOverlayDir)
 	kubectl(t, "create", "namespace", namespace)
 	// Stand-ins for the objects of SlimFaas for .NET. Only their names matter; the image is not available
@@ -288,10 +288,10 @@ func uninstallOverlay(t *testing.T, path string) {
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 
-// openKubernetesPage opens docs/kubernetes.md and writes its example overlay. Only placeholders are replaced.
+// openKubernetesPage opens docs/operations/kubernetes.md and writes its example overlay. Only placeholders are replaced.
 func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
-	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
+	p := openDocPage(t, "docs/operations/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
 		"registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
 	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	return p
@@ -319,7 +319,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 		}
 		return string(out)
 	}
-	migrationPage := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
+	migrationPage := openDocPage(t, "docs/operations/migrate-from-dotnet.md", "", "")
 	migrationPage.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	buildOverlay(migrationPage, "name: slimfaas-jobs")
 
@@ -336,8 +336,8 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	}
 }
 
-// TestKubernetesGuideCommands runs the commands of docs/kubernetes.md and the procedures of
-// docs/operations.md with kustomize. TestHelmInProduction in ../helm does the same with the chart.
+// TestKubernetesGuideCommands runs the commands of docs/operations/kubernetes.md and the procedures of
+// docs/operations/queue.md with kustomize. TestHelmInProduction in ../helm does the same with the chart.
 func TestKubernetesGuideCommands(t *testing.T) {
 	requireCluster(t)
 	if !isFullRun() {
@@ -426,7 +426,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 		t.Errorf("%s replicas after it was applied again", got)
 	}
 
-	operationsPage := openDocPage(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
+	operationsPage := openDocPage(t, "docs/operations/queue.md", "## On Kubernetes\n", "\n## ")
 	operationsPage.placeholders = strings.NewReplacer("<installation id>",
 		strings.Fields(operationsPage.runCommand(t, queueStatusCommand))[1])
 	operationsPage.runBlock(t, "/queue backup")

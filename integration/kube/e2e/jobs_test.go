@@ -246,11 +246,11 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 	kubectl(t, "delete", "cronjob", "-n", namespace, "steady")
 }
 
-// TestJobsGuideCommands runs the Kubernetes example in docs/jobs.md, with the demo image in place of busybox.
+// TestJobsGuideCommands runs the Kubernetes example in docs/guides/jobs.md, with the demo image in place of busybox.
 func TestJobsGuideCommands(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
-	p := openDocPage(t, "docs/jobs.md", "## In Kubernetes\n", "\n## ")
+	p := openDocPage(t, "docs/guides/jobs.md", "## In Kubernetes\n", "\n## ")
 	_, manifest, _ := strings.Cut(p.text, "```yaml\n")
 	manifest, _, _ = strings.Cut(manifest, "```")
 	manifest = strings.NewReplacer("image: busybox", "image: slimfaas/demo-function:dev", "command: [echo, hello]",

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// isFullRun reports whether to use the sizes and enforce the limits in docs/develop/testing.md. CI runs
+// isFullRun reports whether to use the sizes and enforce the limits in docs/development/testing.md. CI runs
 // smaller sizes and only logs its measurements.
 func isFullRun() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
 

@@ -158,7 +158,7 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 	if isFullRun() {
 		scaleDownCount, rolloutCount, abruptRolloutCount = 10, 20, 5
 	}
-	// The preStop delay from docs/kubernetes.md lets calls already on their way reach a terminating pod.
+	// The preStop delay from docs/operations/kubernetes.md lets calls already on their way reach a terminating pod.
 	applyManifest(t, strings.Replace(functionManifest("Deployment", "busy", "ReplicasMin", "1", "NumberParallelRequest",
 		"100"), "          ports:", "          lifecycle: {preStop: {sleep: {seconds: 2}}}\n          ports:", 1))
 	waitForReplicas(t, "busy", 1)

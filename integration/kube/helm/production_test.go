@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	kubernetesPage = "docs/kubernetes.md"
-	operationsPage = "docs/operations.md"
+	kubernetesPage = "docs/operations/kubernetes.md"
+	operationsPage = "docs/operations/queue.md"
 	kubectlSystem  = "kubectl -n slimfaas-system "
 	queueStatusCmd = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
 	apiKey         = "test-key-of-a-caller"

@@ -32,7 +32,7 @@ type Node struct {
 	// Join makes a node with an empty data directory wait to be added to an existing cluster.
 	Join       bool             `env:"JOIN" doc:"With an empty data directory, wait for 'queue add' under a never used name. QUEUE_MEMBERS lists this node and existing members. A member without its directory needs QUEUE_REJOIN instead."`
 	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage of the Raft log: segments (one fsync a batch) or bolt (two, and more processor time). A start moves bolt into segments, never back."`
-	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md)."`
+	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md)."`
 }
 
 // Complete fills in the default that is known only at run time: an empty Name becomes the host name.

@@ -18,7 +18,7 @@ import (
 const inspectHelp = `Reads the data directory of a stopped node (PATH, --data-dir or QUEUE_DATA_DIR), or a backup file:
 whose it is, the range of its log, its snapshots, the membership it knows, and the state after its
 last entry with a hash that is equal on every node with the same state; and what a node would
-refuse the directory for (docs/operations.md). Changes nothing. It is read in a copy, in the
+refuse the directory for (docs/operations/queue.md). Changes nothing. It is read in a copy, in the
 system's directory for temporary files, which must hold as much.
 The last entries of a log may be ones that no majority has.
 `
@@ -104,7 +104,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 		inv.printInspectReport(report)
 	}
 	if dirReport := report.Directory; err == nil && dirReport != nil && len(dirReport.Problems) > 0 {
-		return fmt.Errorf("%s is not as it should be; docs/operations.md says what to do about it", dirReport.Path)
+		return fmt.Errorf("%s is not as it should be; docs/operations/queue.md says what to do about it", dirReport.Path)
 	}
 	return err
 }

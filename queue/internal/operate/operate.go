@@ -1,6 +1,6 @@
 // Package operate implements the queue's subcommands for operators, such as status, add and backup. Online
 // commands query or change a running cluster through its AdminService. Offline commands work on the data
-// directory of a stopped node. See docs/operations.md for examples.
+// directory of a stopped node. See docs/operations/queue.md for examples.
 package operate
 
 import (
@@ -214,7 +214,7 @@ func (inv *invocation) printHelp(command command, flags *flag.FlagSet) error {
 	fmt.Fprintf(inv.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.argsUsage, command.help)
 	flags.SetOutput(inv.Out)
 	flags.PrintDefaults()
-	fmt.Fprintf(inv.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations.md.\n",
+	fmt.Fprintf(inv.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations/queue.md.\n",
 		map[bool]string{true: ", 3 answers and is not whole"}[command.name == "status"])
 	return nil
 }

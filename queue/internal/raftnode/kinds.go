@@ -14,7 +14,7 @@ import (
 )
 
 // kinds lists the pluggable state machines that run beside the call queue. Register new ones here
-// (docs/extending.md).
+// (docs/development/extending.md).
 var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 
 // ErrKindUnsupported means that a proposal was not submitted to Raft because a cluster member runs a release

@@ -12,7 +12,7 @@ const settingsPrefix = "SCALER_"
 // Identity holds a scaler's name and the location of its credentials.
 type Identity struct {
 	Name       string `env:"NAME" doc:"Name of this scaler, unique among the scalers. Empty: the host's name."`
-	SecretsDir string `env:"SECRETS_DIR" doc:"Directory with bus-scaler.seed, token-scaler, token-queue and, with the process and docker orchestrators, token-local; one value per file; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md). Empty: no secrets, the bus must accept anybody and every token is refused."`
+	SecretsDir string `env:"SECRETS_DIR" doc:"Directory with bus-scaler.seed, token-scaler, token-queue and, with the process and docker orchestrators, token-local; one value per file; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md). Empty: no secrets, the bus must accept anybody and every token is refused."`
 }
 
 // Listen holds a scaler's listen addresses.

@@ -11,8 +11,8 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
-# Warning: as in upstream's demo, whoever reaches the NodePort may read and write /data (docs/data.md). Whoever reaches
-# port 5003 may register as a worker, and gets the calls of that name (docs/workers.md).
+# Warning: as in upstream's demo, whoever reaches the NodePort may read and write /data (docs/guides/data.md). Whoever reaches
+# port 5003 may register as a worker, and gets the calls of that name (docs/guides/workers.md).
 patches:
   - target: {kind: Deployment, name: slimfaas-edge}
     patch: |

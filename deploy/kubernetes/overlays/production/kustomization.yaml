@@ -23,7 +23,7 @@ patches:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: queue}}
-  # Functions in every namespace; the component selected-namespaces restricts that (docs/kubernetes.md).
+  # Functions in every namespace; the component selected-namespaces restricts that (docs/operations/kubernetes.md).
   - target: {kind: Deployment, name: slimfaas-scaler}
     patch: |
       - op: add

@@ -341,14 +341,14 @@ func RejoinAdvice(cluster string) string {
 		cluster = "<installation id, as GET /cluster shows it>"
 	}
 	return "To give up what is in it and have this node filled by the others, run `queue rejoin " + cluster +
-		"` on it, or start it with an empty data directory and QUEUE_REJOIN set to that id (docs/operations.md)"
+		"` on it, or start it with an empty data directory and QUEUE_REJOIN set to that id (docs/operations/queue.md)"
 }
 
 // joinAdvice returns the instructions for a node that the cluster does not know.
 func joinAdvice(name string) string {
 	return "The cluster has no member " + name +
 		": to add this node under a name that was never used, start it with QUEUE_JOIN=true " +
-		"and an empty data directory, and run `queue add` at a member (docs/operations.md)"
+		"and an empty data directory, and run `queue add` at a member (docs/operations/queue.md)"
 }
 
 // Reasons for rejecting a Raft message.

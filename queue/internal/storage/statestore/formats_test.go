@@ -35,7 +35,7 @@ func TestEachFormatHasCompatibilityFixture(t *testing.T) {
 	}
 	if newestListedFormat != currentFormat {
 		t.Errorf("the queue writes %q, and integration/stored/testdata/formats.txt ends with %q. "+
-			"Run `make data BASE=X`, where X is the commit before this change, and add the line %q: docs/develop/develop.md",
+			"Run `make data BASE=X`, where X is the commit before this change, and add the line %q: docs/development/developing.md",
 			currentFormat, newestListedFormat, currentFormat+" after X")
 	}
 }

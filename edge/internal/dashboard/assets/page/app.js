@@ -292,7 +292,7 @@ class Page extends Component {
           <strong>SlimFaas ${seen.system.Version}</strong>
           ${componentSummary(seen.system).map((text) => html`<span>${text}</span>`)}
           <span>seen from ${seen.system.Edge}</span>
-          <a href="https://github.com/slimfaas/slimfaas/blob/main/docs/dashboard.md">Documentation</a>
+          <a href="https://github.com/slimfaas/slimfaas/blob/main/docs/operations/dashboard.md">Documentation</a>
         </footer>
       `}
     `;
