@@ -29,7 +29,6 @@ func newServer(o Options) *Server {
 // The fast path, which serves simple requests without net/http's server, must be invisible to clients, so
 // every test must also pass with it.
 func TestAllAgainWithFastPath(t *testing.T) {
-	t.Parallel()
 	// The last argument names the tests that the second run skips.
 	testkit.RerunWithEnv(t, fastPathEnv, "NetHTTPReads")
 }

@@ -28,11 +28,11 @@ func Pinned(t testing.TB, name, got string) {
 }
 
 // Again runs the package's tests again in a child process in which the given environment variable is set to
-// 1. Tests that match the pattern skip are left out. It is the former name of RerunWithEnv.
+// 1. Tests that match the pattern skip are left out. Unlike RerunWithEnv, it does not call t.Parallel.
 //
 // Deprecated: Use RerunWithEnv.
 func Again(t *testing.T, variable, skip string) {
-	RerunWithEnv(t, variable, skip)
+	startRerun(t, variable, skip)()
 }
 
 // Every is the interval at which Eventually and Consistently poll. It is the former name of PollInterval.

@@ -33,7 +33,6 @@ import (
 const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
 func TestPackageAgainOnFastPath(t *testing.T) {
-	t.Parallel()
 	testkit.RerunWithEnv(t, fastPathEnv, "")
 }
 
