@@ -14,11 +14,21 @@ import (
 func hiddenCommands() []*cobra.Command {
 	return []*cobra.Command{
 		{
-			Use: "version", Short: "Print the version", Hidden: true, Args: cobra.NoArgs,
-			Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), "slimfaas version "+obs.Version) },
+			Use:     "version",
+			Short:   "Print the version",
+			Example: "  slimfaas version",
+			Hidden:  true,
+			Args:    cobra.NoArgs,
+			Run: func(c *cobra.Command, _ []string) {
+				fmt.Fprintln(c.OutOrStdout(), "slimfaas version "+obs.Version)
+			},
 		},
 		{
-			Use: "deploy", Short: "Say where functions come from", Hidden: true, Args: cobra.ArbitraryArgs,
+			Use:     "deploy",
+			Short:   "Explain how to deploy a function",
+			Example: "  slimfaas deploy",
+			Hidden:  true,
+			Args:    cobra.ArbitraryArgs,
 			RunE: func(*cobra.Command, []string) error {
 				return errors.New("nothing has to be deployed: on this machine `slimfaas up` runs the application of a folder; " +
 					`on Kubernetes a Deployment with the annotation SlimFaas/Function: "true" is a function, ` +

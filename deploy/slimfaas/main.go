@@ -23,14 +23,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const longHelp = `SlimFaas puts HTTP services to sleep when nobody calls them, and wakes them when somebody does.
+const longHelp = `Run "slimfaas up" in your application's directory: it sleeps when idle and wakes on the next request.
 
-` + "`slimfaas up`" + ` runs the web application in this folder.
+Quick start:
+  slimfaas up -d           # run the application in this directory
+  slimfaas ls              # list functions with their state, URL and problems
+  slimfaas explain NAME    # find out why a function is awake, asleep or failing
 
-The other commands ask the SlimFaas that runs on this machine: that of this folder or of ` + "`slimfaas up`" +
-	`, else what answers on the usual
-ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, through kubectl. SLIMFAAS_URL
-names any other, and SLIMFAAS_API_KEY is shown there.`
+Commands connect to the SlimFaas on this machine: the one started by "slimfaas up", or else the one on port
+30031 or 30021. For Kubernetes, add -n NAMESPACE (requires kubectl). For any other installation, set SLIMFAAS_URL
+and, if it requires an API key, SLIMFAAS_API_KEY.`
 
 func main() {
 	// When started under the name edge, queue or scaler, this executable acts as that server program.
@@ -48,10 +50,10 @@ func main() {
 // SlimFaas proxy whose API the commands call.
 func newRootCommand(environ []string, ports []int) *cobra.Command {
 	connector := &edgeConnector{environ: environ, fallbackPorts: ports}
-	c := cli.New("slimfaas", "Ask and command SlimFaas", connector.connect)
+	c := cli.New("slimfaas", "Run and manage functions that scale to zero", connector.connect)
 	c.Long, c.Version = longHelp, obs.Version
 	c.PersistentFlags().StringVarP(&connector.kubernetesNamespace, "namespace", "n", "",
-		"ask the SlimFaas in this namespace of Kubernetes")
+		"Kubernetes namespace in which SlimFaas is installed")
 	c.AddCommand(connector.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),
 		up.New(environ),
 		up.NewDown(environ), up.NewInit(environ), up.NewSuperviseCommand(environ))
@@ -60,5 +62,6 @@ func newRootCommand(environ []string, ports []int) *cobra.Command {
 		connector.extendLogsCommand(logs)
 	}
 	c.AddCommand(files.New(environ))
+	cli.OrganizeHelp(c)
 	return c
 }

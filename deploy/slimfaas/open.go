@@ -20,8 +20,13 @@ import (
 // command then blocks until Ctrl-C to keep that tunnel open.
 func (connector *edgeConnector) openCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "open", Short: "Open the live page in your browser", GroupID: cli.HelpGroupSystem,
-		Args: cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "open",
+		Short: "Open the dashboard in a browser",
+		Long:  "Print the URL of the dashboard and open it in a browser. With -n, forward a port to it until Ctrl-C.",
+		Example: `  slimfaas open
+  slimfaas open -n slimfaas  # on Kubernetes`,
+		Args:              cli.ArgsBetween(0, 0, ""),
+		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
 			edge, err := connector.connect(c.Context())
 			if err != nil {

@@ -20,11 +20,14 @@ import (
 func validateCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "validate FILE…",
-		Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
-		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files,
-objects of Kubernetes, and values of the Helm chart.
-FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
-		GroupID: cli.HelpGroupSystem, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
+		Short: "Check manifests, Compose files and Helm values for errors",
+		Long: `Check the SlimFaas annotations and settings in local manifests, Compose files, Kubernetes manifests and
+Helm values before you deploy them. Use - to read standard input.
+
+The exit status is 0 if all files are valid, otherwise 2.`,
+		Example: `  slimfaas validate compose.yaml
+  slimfaas validate k8s/*.yaml`,
+		Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
 			hasErrors := false
 			reports := make([]*check.Report, len(files))

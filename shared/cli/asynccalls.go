@@ -103,11 +103,17 @@ func addLimitFlag(c *cobra.Command) *int {
 // callsCommand returns the `calls` command, which lists, awaits or cancels async calls.
 func (cs commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one",
-		GroupID: helpGroupStoredState,
-		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n" +
-			"  slimfaas calls fibonacci1 --cancel",
-		Args: ArgsBetween(0, 1, ""), ValidArgsFunction: cs.completeFunctionNames,
+		Use:   "calls [FUNCTION | ID]",
+		Short: "List pending async calls, or inspect or cancel one",
+		Long: `List the async calls that are queued, running or waiting for a retry.
+
+With an ID, show the status of that call. Calls that failed permanently are listed by "slimfaas dead-letters ls".`,
+		Example: `  slimfaas calls                      # all pending calls
+  slimfaas calls api --state waiting  # calls that wait for a retry
+  slimfaas calls ID --wait            # wait for the result of one call
+  slimfaas calls api --cancel         # cancel the calls that have not started`,
+		Args:              ArgsBetween(0, 1, ""),
+		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "",
 		"only those that are queued, running or waiting (for their time, or another try)")

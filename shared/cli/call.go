@@ -77,11 +77,16 @@ func pathArg(args []string) string {
 
 func (cs commandSet) callCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: helpGroupFunctions,
-		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H " +
-			"'Content-Type: application/json'\n" +
-			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
-		Args: ArgsBetween(1, 2, missingFunctionMessage), ValidArgsFunction: cs.completeFunctionNames,
+		Use:   "call FUNCTION [PATH]",
+		Short: "Call a function and print the response",
+		Long: `Send an HTTP request to a function and print the response body. A sleeping function is woken first.
+
+With --async, queue the call and print its ID, which "slimfaas calls ID" accepts.`,
+		Example: `  slimfaas call api /hello/world
+  slimfaas call api /orders -d '{"item":7}' -H 'Content-Type: application/json'
+  slimfaas call api /report --async`,
+		Args:              ArgsBetween(1, 2, missingFunctionMessage),
+		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	options := addRequestFlags(c)
 	includeHeader := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
@@ -146,9 +151,10 @@ func checkEdgeGeneratedError(resp *http.Response) error {
 
 func (cs commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it",
-		GroupID:           helpGroupFunctions,
-		Example:           "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
+		Use:               "publish EVENT [PATH]",
+		Short:             "Publish an event to its subscribers",
+		Long:              "Send an event to the replicas of all subscribed functions, and list the deliveries.",
+		Example:           `  slimfaas publish order-created /events -d '{"id":7}'`,
 		Args:              ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

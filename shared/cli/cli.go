@@ -28,9 +28,6 @@ type Connect func(ctx context.Context) (*Edge, error)
 // talk to an edge. The caller may add more.
 func New(name, short string, connect Connect) *cobra.Command {
 	root := AsParentCommand(&cobra.Command{Use: name, Short: short})
-	root.AddGroup(&cobra.Group{ID: helpGroupFunctions, Title: "Functions:"}, &cobra.Group{
-		ID: helpGroupStoredState, Title: "What the queue keeps:",
-	}, &cobra.Group{ID: helpGroupSystem, Title: "The system:"})
 	cs := commandSet{connect: connect}
 	root.AddCommand(
 		cs.listCommand(), cs.topCommand(), cs.explainCommand(), cs.wakeCommand(), cs.sleepCommand(), cs.scaleCommand(),
@@ -40,16 +37,16 @@ func New(name, short string, connect Connect) *cobra.Command {
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
 		cs.logsCommand(), cs.clusterCommand(),
 	)
-	for _, c := range root.Commands() {
-		c.Example = withProgramName(root, c.Example)
-	}
+	OrganizeHelp(root)
 	return root
 }
 
 // withProgramName replaces the program name "slimfaas" in a help or error text with the name of the running
 // program.
 func withProgramName(root *cobra.Command, text string) string {
-	return strings.NewReplacer("`slimfaas ", "`"+root.Name()+" ", "  slimfaas ", "  "+root.Name()+" ").Replace(text)
+	return strings.NewReplacer(
+		"`slimfaas ", "`"+root.Name()+" ", `"slimfaas `, `"`+root.Name()+" ", "  slimfaas ", "  "+root.Name()+" ",
+	).Replace(text)
 }
 
 // displayError wraps an error and replaces its message with the one shown to the user.
@@ -60,17 +57,6 @@ type displayError struct {
 
 func (e displayError) Error() string { return e.text }
 func (e displayError) Unwrap() error { return e.error }
-
-// IDs of the command groups in the help output. helpGroupStoredState is for what the queue, the service that
-// holds SlimFaas's state, stores: async calls, jobs, worker names, data and statistics.
-const (
-	helpGroupFunctions   = "functions"
-	helpGroupStoredState = "stored"
-	helpGroupSystem      = "system"
-)
-
-// HelpGroupSystem is the ID of the help group for commands about SlimFaas itself.
-const HelpGroupSystem = helpGroupSystem
 
 // AsParentCommand configures c as a parent of subcommands and returns it. Without arguments it prints its help, and for
 // an unknown subcommand it suggests a similar one.

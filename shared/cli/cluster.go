@@ -16,7 +16,12 @@ import (
 // calls.
 func (cs commandSet) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: helpGroupSystem,
+		Use:   "cluster",
+		Short: "Show the edges, queue nodes and leaders",
+		Long: `Show the components of the installation: the edges, which proxy calls, the queue nodes, which store the
+state, and the leading scaler, which sets replica counts.`,
+		Example: `  slimfaas cluster
+  slimfaas cluster -n slimfaas  # on Kubernetes`,
 		Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)

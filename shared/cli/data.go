@@ -49,9 +49,12 @@ func (s *dataScope) urlPath(id string, query url.Values) string {
 
 func (cs commandSet) dataCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
-		Use: "data", Short: "List, read, write and delete values and files", GroupID: helpGroupStoredState,
-		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
-			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
+		Use:   "data",
+		Short: "Manage stored values, hashsets and files",
+		Example: `  slimfaas data put session-1 '{"step":2}' --ttl 10m
+  slimfaas data get session-1
+  slimfaas data put report @report.pdf --file
+  slimfaas data ls --file`,
 	})
 	for _, newCommand := range []func(*dataScope) *cobra.Command{
 		cs.listDataCommand, cs.getDataCommand, cs.putDataCommand, cs.removeDataCommand,
@@ -79,7 +82,14 @@ func argsStartingWithDataID(minArgs, maxArgs int, tooFewMessage string) cobra.Po
 }
 
 func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
-	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: ArgsBetween(0, 1, "")}
+	c := &cobra.Command{
+		Use:   "ls [PREFIX]",
+		Short: "List stored values, hashsets or files",
+		Example: `  slimfaas data ls
+  slimfaas data ls session-  # IDs with this prefix
+  slimfaas data ls --file    # files instead of values`,
+		Args: ArgsBetween(0, 1, ""),
+	}
 	limit := c.Flags().Int("limit", 100, "the most ids to list, up to 10000")
 	after := c.Flags().String("after", "", "only ids that sort behind this one")
 	asJSON := JSONFlag(c)
@@ -125,7 +135,10 @@ func printIDs(c *cobra.Command, entries []data.ListEntry, limit int) error {
 
 func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
-		Use: "get ID", Short: "Print a value or a file, byte for byte",
+		Use:   "get ID",
+		Short: "Print a value or file unchanged",
+		Example: `  slimfaas data get session-1
+  slimfaas data get report --file > report.pdf`,
 		Args: argsStartingWithDataID(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
@@ -141,7 +154,10 @@ func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 
 func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{
-		Use: "put ID TEXT|@FILE|@-", Short: "Store a text, the content of a file, or the standard input",
+		Use:   "put ID TEXT|@FILE|@-",
+		Short: "Store text, a file or standard input",
+		Example: `  slimfaas data put session-1 '{"step":2}' --ttl 10m
+  slimfaas data put report @report.pdf --file`,
 		Args: argsStartingWithDataID(2, 2, "name an id, and a text or @FILE"),
 	}
 	ttl := c.Flags().Duration("ttl", 0, "when it ends, such as 10m; without: never")
@@ -193,7 +209,10 @@ func openValueArgument(c *cobra.Command, arg string) (body io.ReadCloser, filena
 
 func (cs commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
-		Use: "rm ID", Short: "Delete a value or a file",
+		Use:   "rm ID",
+		Short: "Delete a value or file",
+		Example: `  slimfaas data rm session-1
+  slimfaas data rm report --file`,
 		Args: argsStartingWithDataID(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {

@@ -19,8 +19,13 @@ import (
 // permanently and is kept for inspection. Redriving it puts it back into the queue.
 func (cs commandSet) deadLettersCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
-		Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them",
-		GroupID: helpGroupStoredState,
+		Use:   "dead-letters",
+		Short: "List, retry or delete async calls that failed permanently",
+		Long: `A dead letter is an async call that failed permanently. SlimFaas keeps its request, so that you can
+retry it after fixing the cause.`,
+		Example: `  slimfaas dead-letters ls
+  slimfaas dead-letters redrive api   # retry all dead letters of api
+  slimfaas dead-letters rm api --all  # delete them`,
 	})
 	c.AddCommand(cs.listDeadLettersCommand(), cs.redriveCommand(), cs.purgeCommand())
 	return c
@@ -28,7 +33,11 @@ func (cs commandSet) deadLettersCommand() *cobra.Command {
 
 func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""),
+		Use:   "list [FUNCTION]",
+		Short: "List dead letters and why they failed",
+		Example: `  slimfaas dead-letters ls
+  slimfaas dead-letters ls api`,
+		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	limit := addLimitFlag(c)
@@ -88,7 +97,10 @@ func deadLettersPath(function string) string { return "/dead-letters/" + url.Pat
 
 func (cs commandSet) redriveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function",
+		Use:   "redrive FUNCTION [ID]",
+		Short: "Retry one dead letter, or all of a function",
+		Example: `  slimfaas dead-letters redrive api
+  slimfaas dead-letters redrive api ID`,
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 2,
 			"name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
@@ -104,7 +116,10 @@ func (cs commandSet) redriveCommand() *cobra.Command {
 
 func (cs commandSet) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests",
+		Use:   "purge FUNCTION (ID | --all)",
+		Short: "Delete dead letters and their stored requests",
+		Example: `  slimfaas dead-letters purge api ID
+  slimfaas dead-letters purge api --all`,
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}

@@ -94,10 +94,16 @@ type explanation struct {
 
 func (cs commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it",
-		GroupID: helpGroupFunctions,
-		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
-		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: cs.completeFunctionNames,
+		Use:   "explain FUNCTION",
+		Short: "Show a function's state, configuration and problems",
+		Long: `Show the state of a function, why it is awake or asleep, what happens next, and any problems,
+such as crashes, failing health checks and invalid annotations.
+
+For job/NAME, show why the runs of a job are waiting.`,
+		Example: `  slimfaas explain api
+  slimfaas explain job/report`,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
+		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {

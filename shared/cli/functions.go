@@ -102,8 +102,15 @@ func (cs commandSet) completeFunctionNames(
 
 func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: helpGroupFunctions,
-		Aliases: []string{"list", "status", "ps"}, Args: ArgsBetween(0, 0, ""),
+		Use:   "ls",
+		Short: "List functions with their state, URL and problems",
+		Long: `List the functions with their state, ready and desired replicas, and URL. Problems follow the table,
+each with the command to run next.`,
+		Example: `  slimfaas ls
+  slimfaas ls api      # one function
+  slimfaas ls --watch  # print again after each change`,
+		Aliases: []string{"list", "status", "ps"},
+		Args:    ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
 	watch := c.Flags().BoolP("watch", "w", false, "list them again when something changes, until Ctrl-C")
@@ -191,9 +198,12 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 
 func (cs commandSet) wakeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: helpGroupFunctions,
-		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(1, 1, missingFunctionMessage),
+		Use:   "wake FUNCTION",
+		Short: "Wake a sleeping function",
+		Example: `  slimfaas wake api
+  slimfaas wake api --wait 30s  # wait until it is ready`,
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -223,10 +233,12 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 
 func (cs commandSet) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while",
-		GroupID: helpGroupFunctions,
-		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
+		Use:               "scale FUNCTION REPLICAS",
+		Short:             "Set a function's replica count temporarily",
+		Long:              "Override the replica count of a function. Automatic scaling resumes after --for.",
+		Example:           "  slimfaas scale api 3 --for 10m",
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(2, 2, "specify a function and a replica count, as in `slimfaas scale api 3`"),
 	}
 	duration := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
 	asJSON := JSONFlag(c)

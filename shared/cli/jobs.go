@@ -29,10 +29,13 @@ type jobRun struct {
 
 func (cs commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: helpGroupStoredState,
-		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash " +
-			"stands behind --",
-		Args: ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: cs.completeJobNames,
+		Use:   "run JOB [ARGUMENT]...",
+		Short: "Start a job run",
+		Long:  `Start a run of a job and print its ID. Put arguments that begin with a dash after "--".`,
+		Example: `  slimfaas run report 2026 --logs
+  slimfaas run report -- --verbose 2026`,
+		Args:              ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"),
+		ValidArgsFunction: cs.completeJobNames,
 	}
 	wait := c.Flags().Bool("wait", false,
 		"wait for the end, and print what the job printed; a failed run ends with status 1")
@@ -148,7 +151,10 @@ func (cs commandSet) completeJobNames(
 
 func (cs commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: helpGroupStoredState,
+		Use:   "jobs [JOB]",
+		Short: "List jobs, or the runs of a job",
+		Example: `  slimfaas jobs
+  slimfaas jobs report  # the runs of one job`,
 		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeJobNames,
 	}

@@ -26,9 +26,13 @@ type Logs struct {
 
 func (cs commandSet) logsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "logs NAME [RUN]", Short: "Show what a function or a run of a job has printed", GroupID: helpGroupSystem,
-		Example: "  slimfaas logs fibonacci1 --follow\n  slimfaas logs greet                      # the newest run of a job",
-		Args:    ArgsBetween(1, 2, "name a function or a job"), ValidArgsFunction: cobra.NoFileCompletions,
+		Use:   "logs NAME [RUN]",
+		Short: "Print the logs of a function or job run",
+		Example: `  slimfaas logs api --follow
+  slimfaas logs api --tail 20
+  slimfaas logs report  # the latest run of a job`,
+		Args:              ArgsBetween(1, 2, "name a function or a job"),
+		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	var opts Logs
 	c.Flags().BoolVarP(&opts.Follow, "follow", "f", false, "go on until Ctrl-C, or until the run has ended")

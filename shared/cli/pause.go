@@ -29,14 +29,15 @@ func IsPaused(err error) bool {
 
 func (cs commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed",
-		GroupID: helpGroupFunctions,
-		Long: `Hold a function at zero replicas for maintenance, until it is resumed.
+		Use:     "pause FUNCTION",
+		Short:   "Keep a function at zero replicas for maintenance",
+		Example: "  slimfaas pause api",
+		Long: `Keep a function at zero replicas for maintenance, until it is resumed.
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
 pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
-		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(1, 1, missingFunctionMessage),
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait,
 		"how long to wait until its replicas have stopped; 0 does not wait")
@@ -64,9 +65,11 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 
 func (cs commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: helpGroupFunctions,
-		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(1, 1, missingFunctionMessage),
+		Use:               "resume FUNCTION",
+		Short:             "Resume a paused function",
+		Example:           "  slimfaas resume api",
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0])

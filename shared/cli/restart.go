@@ -18,14 +18,15 @@ const restartPollInterval = 50 * time.Millisecond
 
 func (cs commandSet) restartCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "restart FUNCTION", GroupID: helpGroupFunctions,
-		Short: "Replace all replicas of a function by new ones, as after a change of its code",
-		Long: `Replace all replicas of a function by new ones. Calls that run may end first.
+		Use:   "restart FUNCTION",
+		Short: "Replace a function's replicas with new ones",
+		Long: `Replace all replicas of a function, for example after a code change. Running calls may finish first.
 
-With several replicas a quarter goes at a time, while the others answer. Calls of a single one wait for its successor.
-The command ends when no call reaches an old replica any more.`,
-		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(1, 1, missingFunctionMessage),
+Replicas are replaced a quarter at a time while the others keep serving. With a single replica, new calls wait for
+its replacement. The command returns when no old replica receives calls any more.`,
+		Example:           "  slimfaas restart api",
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {

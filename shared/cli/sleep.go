@@ -28,13 +28,16 @@ const (
 
 func (cs commandSet) sleepCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it",
-		GroupID: helpGroupFunctions,
-		Long: `Send a function to sleep; its next call wakes it.
+		Use:   "sleep FUNCTION",
+		Short: "Scale a function to zero until its next call",
+		Long: `Scale a function to zero now, without waiting for its idle timeout. The next call wakes it.
 
-Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
-		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
-		Args: ArgsBetween(1, 1, missingFunctionMessage),
+Running calls are never interrupted. If calls, streams, a schedule or another function keep the function awake,
+the command reports that.`,
+		Example:           "  slimfaas sleep api",
+		Aliases:           []string{"stop"},
+		ValidArgsFunction: cs.completeFunctionNames,
+		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				return e.putToSleep(ctx, c.OutOrStdout(), args[0])

@@ -25,7 +25,7 @@ import (
 func configureStatsCommand[T any](
 	cs commandSet, c *cobra.Command, defaultRange string, printResponse func(io.Writer, T) error,
 ) *cobra.Command {
-	c.GroupID, c.Args, c.ValidArgsFunction = helpGroupStoredState, ArgsBetween(0, 1, ""), cs.completeFunctionNames
+	c.Args, c.ValidArgsFunction = ArgsBetween(0, 1, ""), cs.completeFunctionNames
 	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *period != "hour" && *period != "week" {
@@ -66,8 +66,10 @@ func (e *Edge) diagnoseStatsNotFound(ctx context.Context, optionalFunctionName [
 
 func (cs commandSet) historyCommand() *cobra.Command {
 	return configureStatsCommand(cs, &cobra.Command{
-		Use: "history [FUNCTION]", Short: "Show calls, errors, replicas and wakes of the last hour or week",
-		Example: "  slimfaas history\n  slimfaas history fibonacci1 --range week",
+		Use:   "history [FUNCTION]",
+		Short: "Show calls, errors, replicas and cold starts over time",
+		Example: `  slimfaas history
+  slimfaas history api --range week`,
 	}, "hour", printHistory)
 }
 
@@ -110,8 +112,10 @@ func sparkline[N uint64 | float64](steps []N, firstStepWithData int) string {
 // freed.
 func (cs commandSet) savingsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "savings [FUNCTION]", Short: "Show what sleep has saved, by function and by namespace",
-		Example: "  slimfaas savings\n  slimfaas savings --csv > savings.csv",
+		Use:   "savings [FUNCTION]",
+		Short: "Show the resources saved by scaling to zero",
+		Example: `  slimfaas savings
+  slimfaas savings --csv > savings.csv`,
 	}
 	asCSV := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
 	return configureStatsCommand(cs, c, "week", func(out io.Writer, s stats.Savings) error {

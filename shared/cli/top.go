@@ -24,9 +24,12 @@ const (
 // prints the table once.
 func (cs commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: helpGroupFunctions,
-		Long: "Show what the functions do and what is wrong, until q or Ctrl-C. Without a terminal, print it once.",
-		Args: ArgsBetween(0, 0, ""),
+		Use:   "top",
+		Short: "Show live traffic and problems",
+		Long: `Show the traffic and problems of all functions, updated every second. Press q or Ctrl-C to quit.
+If the output is not a terminal, print one snapshot.`,
+		Example: "  slimfaas top",
+		Args:    ArgsBetween(0, 0, ""),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if out, ok := asTerminal(c.OutOrStdout()); ok {
 				return cs.runInteractiveTop(c, out)

@@ -22,14 +22,16 @@ const wakeAllPollInterval = 250 * time.Millisecond
 
 func (cs commandSet) wakeAllCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled",
-		GroupID: helpGroupFunctions,
-		Long: `Wake every function and keep it awake, before SlimFaas is uninstalled.
+		Use:   "wake-all",
+		Short: "Keep all functions awake, before uninstalling SlimFaas",
+		Long: `Wake every function and keep it awake, so that SlimFaas can be uninstalled.
 
 Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.
-Paused functions are skipped. Nothing goes to sleep until you undo the command, or until all programs of SlimFaas
-have been stopped at the same time, as by an uninstall.`,
-		Example: "  slimfaas wake-all\n  slimfaas wake-all --undo", Args: ArgsBetween(0, 0, ""),
+Paused functions are skipped. Nothing goes to sleep until you run the command with --undo, or until all SlimFaas
+components have been stopped at the same time, as by an uninstall.`,
+		Example: `  slimfaas wake-all
+  slimfaas wake-all --undo`,
+		Args: ArgsBetween(0, 0, ""),
 	}
 	timeout := c.Flags().Duration("timeout", DefaultWakeAllTimeout, "how long to wait until all functions are ready")
 	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")

@@ -16,7 +16,11 @@ import (
 // registers a name under which it receives calls.
 func (cs commandSet) workersCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
-		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: helpGroupStoredState,
+		Use:   "workers",
+		Short: "Manage the names that workers have registered",
+		Long:  "A worker is an external process that connects to SlimFaas and registers a name to receive calls.",
+		Example: `  slimfaas workers ls
+  slimfaas workers rm 'reports-*'`,
 	})
 	c.AddCommand(cs.listWorkersCommand(), cs.removeWorkerNamesCommand())
 	return c
@@ -24,7 +28,10 @@ func (cs commandSet) workersCommand() *cobra.Command {
 
 func (cs commandSet) listWorkersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list", Short: "List the names of connected and departed workers", Args: ArgsBetween(0, 0, ""),
+		Use:     "list",
+		Short:   "List the names of connected and disconnected workers",
+		Example: "  slimfaas workers ls",
+		Args:    ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -64,11 +71,12 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 
 func (cs commandSet) removeWorkerNamesCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "forget NAME", Short: "Remove the name of workers that have left; a final * matches any text",
-		Long: `Remove the name of workers that have left. A final * matches any text.
+		Use:   "forget NAME",
+		Short: "Remove the names of disconnected workers",
+		Long: `Remove the names of disconnected workers. A trailing * matches any text.
 
 Calls to a removed name get 404 until a worker registers it again.
-A name stays while it has connected workers, unfinished async calls or dead letters.`,
+A name stays while it has connected workers, pending async calls or dead letters.`,
 		Example: "  slimfaas workers forget 'reports-*'",
 		Args:    ArgsBetween(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -26,16 +26,20 @@ const (
 	maxConnections = 1024
 )
 
-const longHelp = `Serve the files of a folder at 127.0.0.1, on the port in PORT, or on a free one.
+const longHelp = `Serve a directory on 127.0.0.1, at the port in $PORT or at a free port.
 
-A folder shows its index.html, else a list. /about shows about.html, and 404.html is shown for what is not there.
-Files and folders whose names begin with a dot are not served, but for .well-known. No link leads out of the folder.`
+A directory is served as its index.html, or else as a listing. /about serves about.html, and 404.html is used for
+missing files. Names that begin with a dot are hidden, except .well-known. Symbolic links that lead out of the
+directory are not followed.`
 
 // New returns the `files` command. environ holds NAME=value lines.
 func New(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: longHelp,
-		GroupID: cli.HelpGroupSystem,
+		Use:   "files [DIRECTORY]",
+		Short: "Serve a directory as a static site",
+		Example: `  slimfaas files
+  slimfaas files ./public`,
+		Long: longHelp,
 		// The message for too few arguments is empty, because none is required.
 		Args: cli.ArgsBetween(0, 1, ""),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -26,14 +26,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const longHelp = `Run SlimFaas and its functions on this machine.
+const longHelp = `Run a separate SlimFaas cluster as local processes, with the ports, state directory and
+number of nodes that a manifest specifies. Use it for integration tests and to try out failover.
 
-` + "`up`" + ` runs in the foreground until Ctrl-C, and prints "ready URL" when a call would succeed.
+To run an application, use "slimfaas up" instead: it needs no manifest, and shares one SlimFaas between directories.
 
-Several manifests merge from left to right, null removes; a comma separates them, too. Variables named EDGE_*,
-QUEUE_*, SCALER_* and LOG_* of the environment reach the programs of that name. SLIMFAAS_LOCAL_TLS=true (or
-false) overrides cluster.tls of the manifest: links between the programs are then mutual TLS, with
-certificates made in the state directory.`
+Several manifests, given by repeating -f or separated by commas, are merged from left to right; null removes a key.
+The environment variables EDGE_*, QUEUE_*, SCALER_* and LOG_* are passed to the components. SLIMFAAS_LOCAL_TLS=true
+or false overrides cluster.tls in the manifest. With TLS, the components use mutual TLS with certificates that
+are generated in the state directory.`
 
 // options holds the command-line flags of `local`, and the arguments of New.
 type options struct {
@@ -59,17 +60,30 @@ const (
 func New(environ []string, programSource ProgramSource) *cobra.Command {
 	o := &options{environ: environ, programSource: programSource}
 	c := &cobra.Command{
-		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.HelpGroupSystem,
+		Use:   "local",
+		Short: "Run a separate SlimFaas cluster from a manifest (advanced)",
+		Example: `  slimfaas local up -f slimfaas.local.yaml
+  slimfaas local status`,
+		Long: longHelp,
 	}
 	flags := c.PersistentFlags()
 	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
-		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
+		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
 	flags.StringVar(&o.stateDirFlag, "state", "", "state directory (default: state.directory of the manifest)")
-	up := &cobra.Command{Use: "up", Short: "Run it in the foreground until Ctrl-C"}
+	up := &cobra.Command{
+		Use:   "up",
+		Short: "Start the cluster of a manifest in the foreground",
+		Long: `Start a separate SlimFaas cluster and the functions of a manifest, and run until Ctrl-C.
+The line "ready URL" is printed once the cluster accepts calls.
+
+To run the application in the current directory, use "slimfaas up" instead.`,
+		Example: `  slimfaas local up
+  slimfaas local up -f base.yaml -f test.yaml --clean`,
+	}
 	for _, c := range []*cobra.Command{c, up} {
-		c.Flags().BoolVar(&o.noRestart, "no-restart", false, "what dies stays dead, functions too")
-		c.Flags().BoolVar(&o.cleanState, "clean", false, "forget data, logs, ports and secrets of the state directory first")
+		c.Flags().BoolVar(&o.noRestart, "no-restart", false, "do not restart components or functions that exit")
+		c.Flags().BoolVar(&o.cleanState, "clean", false, "first delete the stored data, logs, ports and secrets")
 		c.Args = noArgs
 		c.RunE = func(c *cobra.Command, _ []string) error {
 			m, err := o.readManifest()
@@ -80,12 +94,19 @@ func New(environ []string, programSource ProgramSource) *cobra.Command {
 		}
 	}
 	validate := &cobra.Command{
-		Use: "validate", Short: "Check a manifest: 0 fine, 2 with all that is wrong and where", Args: noArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return o.validate(c) },
+		Use:     "validate",
+		Short:   "Check a manifest for errors",
+		Long:    "Print each error in a manifest with its location. The exit status is 0 if it is valid, otherwise 2.",
+		Example: "  slimfaas local validate -f slimfaas.local.yaml",
+		Args:    noArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return o.validate(c) },
 	}
 	version := &cobra.Command{
-		Use: "version", Short: "Print the version", Args: noArgs,
-		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.VersionLine("local")) },
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "  slimfaas local version",
+		Args:    noArgs,
+		Run:     func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.VersionLine("local")) },
 	}
 	help := &cobra.Command{
 		Use: "help", Short: "Show this help", Hidden: true, Args: noArgs,
@@ -246,7 +267,6 @@ func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []strin
 func Main(ctx context.Context, args []string, t program.Terminal) int {
 	// Wrap the command in a `slimfaas` parent, so that help and errors read as they do for `slimfaas local`.
 	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas"})
-	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem, Title: "Commands:"})
 	root.AddCommand(New(t.Environ, SameDirectory))
 	return cli.Main(ctx, root, append([]string{"local"}, args...), t)
 }

@@ -123,7 +123,12 @@ func hasAnyFunction(status wire.LocalStatus, functions []manifest.Function) bool
 }
 
 func (o *options) statusCommand() *cobra.Command {
-	c := &cobra.Command{Use: "status", Short: "List what runs, and where", Args: noArgs}
+	c := &cobra.Command{
+		Use:     "status",
+		Short:   "List the cluster's processes and their addresses",
+		Example: "  slimfaas local status",
+		Args:    noArgs,
+	}
 	asJSON := cli.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		status, err := o.findStatus(c.Context())

@@ -19,12 +19,14 @@ import (
 // NewDown returns the command that stops what `slimfaas up` runs for the working directory.
 func NewDown(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "down", Short: "Stop what `slimfaas up` runs for this folder", GroupID: cli.HelpGroupSystem,
-		Long: `Stop this folder's functions, processes and jobs gracefully, as Ctrl-C does, and wait until they have exited.
+		Use:   "down",
+		Short: "Stop the application in this directory",
+		Long: `Stop this directory's functions, processes and jobs gracefully, as Ctrl-C does, and wait until they exit.
 
-Other folders keep running. Pending async calls are kept for the next ` + "`slimfaas up`.",
-		Example: "  slimfaas up -d\n  slimfaas down",
-		Args:    cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
+Other directories keep running. Pending async calls are kept for the next "slimfaas up".`,
+		Example:           "  slimfaas down",
+		Args:              cli.ArgsBetween(0, 0, ""),
+		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
 			projectDir, err := os.Getwd()
 			if err != nil {

@@ -7,16 +7,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
-	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
 // NewInit returns the command that writes a manifest for the working directory without running it.
 func NewInit(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "init [-- COMMAND…]", Aliases: []string{"new"},
-		Short: "Write a manifest for the web application in this folder",
-		Long: "Write " + local.DefaultFile +
-			" for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.HelpGroupSystem,
+		Use:   "init [-- COMMAND…]",
+		Short: "Create a manifest for the application in this directory",
+		Long:  `Write slimfaas.local.yaml for the application in the current directory, for "slimfaas up" to run.`,
+		Example: `  slimfaas init
+  slimfaas init -- npm run dev`,
+		Aliases:           []string{"new"},
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := os.Getwd()

@@ -17,7 +17,7 @@ var errUnsupportedOS = errors.New("`slimfaas up` runs on Linux and macOS; `make 
 // the background for `slimfaas up`, and the argument is the environment.
 func NewSuperviseCommand([]string) *cobra.Command {
 	return &cobra.Command{
-		Use: SuperviseCommand, Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
+		Use: SuperviseCommand, Short: "Run the shared SlimFaas (started by `slimfaas up`)", Hidden: true,
 		RunE: func(*cobra.Command, []string) error { return errUnsupportedOS },
 	}
 }

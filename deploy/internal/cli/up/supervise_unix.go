@@ -23,7 +23,7 @@ import (
 // the state directory and the stack's settings as JSON.
 func NewSuperviseCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this",
+		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run the shared SlimFaas (started by `slimfaas up`)",
 		Hidden: true,
 		Args:   cli.ArgsBetween(2, 2, "`slimfaas up` starts this"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -14,21 +14,15 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-const longHelp = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
+const longHelp = `Run the web application in the current directory. It sleeps when idle, and the next request wakes it.
 
-Without a command, slimfaas.local.yaml says what runs; without that file, slimfaas looks at what is
-in the folder, and says what it found.
-Several folders share one SlimFaas, and their applications can call one another. Ctrl-C ends what
-this folder has brought.
-Nothing is written into the folder. Async calls that wait are kept, and go on when the folder comes up again.`
+Without a command, slimfaas.local.yaml defines what runs. Without that file, the start command is detected.
+All directories share one SlimFaas, so their applications can call each other. Ctrl-C stops only this directory's
+applications. Pending async calls are kept for the next start. Nothing is written to the directory without --save.
 
-const examples = `  slimfaas up                                 # what is in this folder
-  slimfaas up -d                              # in the background, until slimfaas down
-  slimfaas up -- npm start
-  slimfaas up --name shop -- python3 app.py`
+To run a separate cluster with its own ports and state, use "slimfaas local up" instead.`
 
 // options holds the command-line flags of `up`.
 type options struct {
@@ -46,17 +40,22 @@ type options struct {
 func New(environ []string) *cobra.Command {
 	o := &options{environ: environ}
 	c := &cobra.Command{
-		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it",
-		Long: longHelp, Example: examples,
-		GroupID: cli.HelpGroupSystem, ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
+		Use:   "up [-- COMMAND…]",
+		Short: "Run the application in this directory, scaling to zero when idle",
+		Example: `  slimfaas up               # detect and run the application
+  slimfaas up -d            # in the background, until "slimfaas down"
+  slimfaas up -- npm start  # run this command
+  slimfaas up --name shop -- python3 app.py`,
+		Long:              longHelp,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE:              func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()
-	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
+	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, if it exists)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
-		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
-	flags.StringVar(&o.functionName, "name", "", "name of the function (default: that of the folder)")
-	flags.BoolVar(&o.saveManifest, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
+		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
+	flags.StringVar(&o.functionName, "name", "", "function name (default: the directory's name)")
+	flags.BoolVar(&o.saveManifest, "save", false, "save the detected configuration to slimfaas.local.yaml")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
 	flags.BoolVar(&o.isBackgroundProcess, backgroundFlag, false, "internal: write to the log of --detach")

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// HelpGroupSystem is the ID of the help group for commands about SlimFaas itself.
+const HelpGroupSystem = helpGroupSystem
+
+const helpGroupSystem = "system"
+
+// helpGroups lists the commands by task, in the order in which --help shows them.
+var helpGroups = []struct {
+	id, title string
+	commands  []string
+}{
+	{"run", "Run applications on this machine:", []string{"up", "down", "init", "files"}},
+	{"inspect", "Inspect:", []string{"ls", "get", "top", "open", "history", "savings"}},
+	{"troubleshoot", "Troubleshoot:", []string{"doctor", "explain", "logs", "dead-letters", "validate"}},
+	{"call", "Call functions and run jobs:", []string{"call", "calls", "publish", "run", "jobs"}},
+	{"control", "Control replicas:", []string{"wake", "sleep", "scale", "restart", "pause", "resume"}},
+	{"stored", "Store data:", []string{"data", "lock"}},
+	{helpGroupSystem, "Manage the installation:", []string{"cluster", "workers", "wake-all", "local"}},
+}
+
+// Cobra's only switch for listing commands in the order in which they were added is global.
+func init() { cobra.EnableCommandSorting = false }
+
+// OrganizeHelp groups and orders the commands of root by task, and puts the name of the running program into
+// their help texts. Call it again after adding commands to the result of New.
+func OrganizeHelp(root *cobra.Command) {
+	remaining := slices.Clone(root.Commands())
+	root.RemoveCommand(remaining...)
+	var groups []*cobra.Group
+	for _, group := range helpGroups {
+		for _, name := range group.commands {
+			i := slices.IndexFunc(remaining, func(c *cobra.Command) bool { return c.Name() == name })
+			if i < 0 {
+				continue
+			}
+			if len(groups) == 0 || groups[len(groups)-1].ID != group.id {
+				groups = append(groups, &cobra.Group{ID: group.id, Title: group.title})
+			}
+			remaining[i].GroupID = group.id
+			root.AddCommand(remaining[i])
+			remaining = slices.Delete(remaining, i, i+1)
+		}
+	}
+	root.AddCommand(remaining...)
+	// Cobra cannot remove or insert a group, so existing entries are overwritten. Commands are only ever added.
+	for i, group := range groups {
+		if i < len(root.Groups()) {
+			*root.Groups()[i] = *group
+		} else {
+			root.AddGroup(group)
+		}
+	}
+	walkCommands(root, func(c *cobra.Command) {
+		c.Long, c.Example = withProgramName(root, c.Long), withProgramName(root, c.Example)
+	})
+}
+
+// walkCommands calls visit for c and all its descendants.
+func walkCommands(c *cobra.Command, visit func(*cobra.Command)) {
+	visit(c)
+	for _, sub := range c.Commands() {
+		walkCommands(sub, visit)
+	}
+}
