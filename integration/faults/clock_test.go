@@ -26,7 +26,7 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 	data.Expect("POST sets/week?ttl=604800000", "x", http.StatusOK, harness.AnyBody)
 
-	const wantProblem = "The clock of the queue node queue-0 is ahead."
+	const wantProblem = "The clock of queue node queue-0 is ahead."
 	c.Eventually(30*time.Second, "ls reports the skew", func() error {
 		ls := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "ls")
 		ls.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))

@@ -18,30 +18,30 @@ type healthFault struct {
 
 // faultGroups groups the faults that can be active together without masking each other.
 var faultGroups = [][]healthFault{{
-	{"slow-start", "newcomer", "newcomer takes long to start.", 10 * time.Second, func(s faultyStack) func() {
+	{"slow-start", "newcomer", "newcomer is slow to start.", 10 * time.Second, func(s faultyStack) func() {
 		return s.injectBlockedStart("newcomer")
 	}},
-	{"stuck", "single", "Calls of single wait and do not move.", 10 * time.Second, faultyStack.injectStuckQueue},
-	{"failing", "shop", "shop fails 8 of its last 20 calls.", 0, faultyStack.injectFailingCalls},
-	{"schedule", "", "A schedule of the job backup does not succeed.", 0, func(s faultyStack) func() {
+	{"stuck", "single", "Calls to single are stuck.", 10 * time.Second, faultyStack.injectStuckQueue},
+	{"failing", "shop", "shop failed 8 of its last 20 calls.", 0, faultyStack.injectFailingCalls},
+	{"schedule", "", "A schedule of job backup is failing.", 0, func(s faultyStack) func() {
 		return s.scheduleEveryMinute("backup")
 	}},
 }, {
-	{"slow-start", "napper", "napper takes longer than usual to start.", 4 * time.Second, func(s faultyStack) func() {
+	{"slow-start", "napper", "napper is taking longer than usual", 4 * time.Second, func(s faultyStack) func() {
 		s.waitForState("napper", "Asleep")
 		s.expectStatus(1, "GET /function/napper/", "", http.StatusOK) // establishes the usual start time
 		return s.injectBlockedStart("napper")
 	}},
-	{"crashing", "frail", "frail crashes.", 0, func(s faultyStack) func() { return s.injectBlockedStart("frail") }},
-	{"dead-letters", "shop", "1 call of shop failed for good.", 0, func(s faultyStack) func() {
+	{"crashing", "frail", "frail is crashing.", 0, func(s faultyStack) func() { return s.injectBlockedStart("frail") }},
+	{"dead-letters", "shop", "1 async call to shop failed permanently.", 0, func(s faultyStack) func() {
 		s.expectStatus(1, "POST /async-function/shop/status/400", "", http.StatusAccepted)
 		return func() { s.runCLI(1, "dead-letters", "purge", "shop", "--all") }
 	}},
-	{"node-away", "", " is away.", 0, func(s faultyStack) func() {
+	{"node-away", "", " is unreachable.", 0, func(s faultyStack) func() {
 		return s.killAndBlockRestart("queue", s.queueFollowers()[0])
 	}},
 }, {
-	{"no-scaler", "", "No scaler leads.", 0, func(s faultyStack) func() {
+	{"no-scaler", "", "No scaler is the leader.", 0, func(s faultyStack) func() {
 		return s.killAndBlockRestart("scaler", "scaler-0")
 	}},
 	{"no-leader", "", "The queue has no leader.", 0, func(s faultyStack) func() {

@@ -62,16 +62,16 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	slices.Reverse(newestFirst)
 	newestFailureIndex := slices.IndexFunc(newestFirst, hasFailed)
 	issue := Issue{
-		Kind: CallsFailing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.",
+		Kind: CallsFailing, Severity: Critical, Reason: "The calls ended with a 5xx status or without a response.",
 		Remedy: f.logsHint(),
 	}
 	if newestFailureIndex >= 0 {
-		issue.Reason = newestFirst[newestFailureIndex].describeFailure() + formatDetail(" What is known: ", f.NotReadyReason)
+		issue.Reason = newestFirst[newestFailureIndex].describeFailure() + formatDetail(" Details: ", f.NotReadyReason)
 	}
 	if c.FinishedInWindow > busyCallCount {
 		// Scale to failures per RecentCallCount calls, rounded up.
 		scaledFailures := (c.FailedInWindow*RecentCallCount + c.FinishedInWindow - 1) / c.FinishedInWindow
-		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, scaledFailures, RecentCallCount)
+		issue.Text = fmt.Sprintf("%s is failing %d of every %d calls.", f.Name, scaledFailures, RecentCallCount)
 		return issue, 5*c.FailedInWindow > c.FinishedInWindow
 	}
 	sampleSize, failureCount := min(len(newestFirst), RecentCallCount), 0
@@ -88,13 +88,13 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 		f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].FinishedAt) {
 		expiry = recoveryDelay
 	}
-	issue.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failureCount, sampleSize)
+	issue.Text = fmt.Sprintf("%s failed %d of its last %d calls.", f.Name, failureCount, sampleSize)
 	return issue, !isOlderThan(newestFirst[newestFailureIndex].FinishedAt, expiry, now)
 }
 
 func (c Call) describeFailure() string {
 	if c.Status == 0 {
-		return "The last call that failed got no whole answer."
+		return "The last failed call got no complete response."
 	}
-	return fmt.Sprintf("The last call that failed got the status %d.", c.Status)
+	return fmt.Sprintf("The last failed call returned status %d.", c.Status)
 }

@@ -21,13 +21,13 @@ func findClockSkew(nodes []Node) []Issue {
 	if skew < 0 {
 		direction = "behind"
 	}
-	text := fmt.Sprintf("The clock of the queue node %s is %s.", skewedNodes[0], direction)
+	text := fmt.Sprintf("The clock of queue node %s is %s.", skewedNodes[0], direction)
 	if len(skewedNodes) > 1 {
-		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", joinNames(skewedNodes))
+		text = fmt.Sprintf("The clocks of queue nodes %s differ from the others.", joinNames(skewedNodes))
 	}
 	return []Issue{{
 		Kind: ClockSkew, Severity: Warning, Text: text,
-		Reason: "Delays and TTLs follow the leader's clock, so a node with a different time does not lead.",
-		Remedy: "Synchronize the clocks of the queue's machines, for example with NTP. `queue status` shows the difference.",
+		Reason: "Delays and TTLs follow the leader's clock, so a node with clock skew cannot become the leader.",
+		Remedy: "Synchronize the clocks of the queue's machines, for example with NTP. Run `queue status` to see the skew.",
 	}}
 }

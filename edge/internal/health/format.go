@@ -19,15 +19,15 @@ func joinNames(names []string) string {
 	return strings.Join(names[:lastIndex], ", ") + " and " + names[lastIndex]
 }
 
-// formatDuration formats a duration in whole minutes or seconds.
+// formatDuration formats a duration in whole minutes or seconds, as in "5m" or "53s".
 func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 90*time.Second:
-		return fmt.Sprintf("%.0f min", d.Minutes())
+		return fmt.Sprintf("%.0fm", d.Minutes())
 	case d >= time.Second:
-		return fmt.Sprintf("%.0f s", d.Seconds())
+		return fmt.Sprintf("%.0fs", d.Seconds())
 	}
-	return "less than a second"
+	return "less than 1s"
 }
 
 // formatDetail returns a sentence made of prefix and detail, which is a message from another component such

@@ -50,7 +50,7 @@ var functionChecks = []func(*Function, time.Time) (Issue, bool){
 
 // logsHint returns a remedy that points the operator to the function's logs.
 func (f *Function) logsHint() string {
-	return fmt.Sprintf("`slimfaas logs %s` shows what the function has printed.", f.Name)
+	return fmt.Sprintf("Run `slimfaas logs %s` to see the function's output.", f.Name)
 }
 
 func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
@@ -58,11 +58,11 @@ func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	issue := Issue{
-		Kind: Crashing, Severity: Critical, Text: f.Name + " crashes.",
+		Kind: Crashing, Severity: Critical, Text: f.Name + " is crashing.",
 		Reason: formatDetail("A replica failed: ", f.CrashMessage), Remedy: f.logsHint(),
 	}
 	if !f.ReadySince.IsZero() {
-		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" crashes."
+		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" is crashing."
 	}
 	return issue, true
 }
@@ -72,9 +72,9 @@ func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	return Issue{
-		Kind: InvalidAnnotations, Severity: Critical, Text: f.Name + " has a mistake in its annotations.",
+		Kind: InvalidAnnotations, Severity: Critical, Text: f.Name + " has invalid annotations.",
 		Reason: formatDetail("", f.AnnotationErrors),
-		Remedy: fmt.Sprintf("Correct the annotations. `slimfaas explain %s` lists all mistakes.", f.Name),
+		Remedy: fmt.Sprintf("Correct the annotations. Run `slimfaas explain %s` to list all errors.", f.Name),
 	}, true
 }
 
@@ -87,18 +87,19 @@ func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	issue := Issue{
-		Kind: SlowStart, Severity: Warning, Text: f.Name + " takes long to start.",
+		Kind: SlowStart, Severity: Warning, Text: f.Name + " is slow to start.",
 		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(threshold)),
-		Remedy: fmt.Sprintf("`slimfaas explain %s` says what is awaited. %s", f.Name, f.logsHint()),
+		Remedy: fmt.Sprintf("Run `slimfaas explain %[1]s` to see what it is waiting for, "+
+			"and `slimfaas logs %[1]s` to see its output.", f.Name),
 	}
 	if f.TypicalStartTime > 0 {
-		issue.Text = f.Name + " takes longer than usual to start."
-		issue.Reason += fmt.Sprintf(" A start usually takes %s.", formatDuration(f.TypicalStartTime))
+		issue.Text = f.Name + " is taking longer than usual to start."
+		issue.Reason += fmt.Sprintf(" A cold start usually takes %s.", formatDuration(f.TypicalStartTime))
 	}
 	if !f.PendingSince.IsZero() {
-		issue.Severity, issue.Reason = Critical, "Callers wait. "+issue.Reason
+		issue.Severity, issue.Reason = Critical, "Requests are waiting. "+issue.Reason
 	}
-	issue.Reason += formatDetail(" What is known: ", f.NotReadyReason)
+	issue.Reason += formatDetail(" Details: ", f.NotReadyReason)
 	return issue, true
 }
 
@@ -115,29 +116,29 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	issue := Issue{Kind: CallsStuck, Severity: Warning}
 	switch {
 	case !f.PendingSince.IsZero() && isOlderThan(latest(f.PendingSince, f.ReadySince), stallThreshold, now):
-		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No caller who waits has got a replica for %s.",
+		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No waiting request has reached a replica for %s.",
 			formatDuration(stallThreshold))
 	case !f.OldestAsyncDueAt.IsZero() &&
 		isOlderThan(latest(f.OldestAsyncDueAt, f.ReadySince, f.RecentCalls.LastAttemptAt), threshold, now):
-		issue.Reason = fmt.Sprintf("No async call has ended for %s.", formatDuration(threshold))
+		issue.Reason = fmt.Sprintf("No async call has finished for %s.", formatDuration(threshold))
 	default:
 		return Issue{}, false
 	}
 	var cause string
 	switch {
 	case f.ReadySince.IsZero():
-		cause = " Nobody starts a replica."
+		cause = " No replica is being started."
 	case issue.Severity == Warning && f.AwaitingCallback > 0:
-		cause = " Earlier calls wait for their callbacks."
+		cause = " Earlier calls are waiting for their callbacks."
 	case issue.Severity == Warning && f.RunningAsyncCalls == 0:
-		cause = " No edge delivers the calls."
+		cause = " No edge is delivering the calls."
 	default:
-		cause = " Earlier calls hold all places."
+		cause = " Earlier calls occupy all concurrency slots."
 	}
-	issue.Text = "Calls of " + f.Name + " wait and do not move."
-	issue.Reason += cmp.Or(formatDetail(" What is known: ", f.NotReadyReason), cause)
-	issue.Remedy = fmt.Sprintf("`slimfaas explain %[1]s` says what runs. "+
-		"`slimfaas restart %[1]s` replaces replicas that hang.", f.Name)
+	issue.Text = "Calls to " + f.Name + " are stuck."
+	issue.Reason += cmp.Or(formatDetail(" Details: ", f.NotReadyReason), cause)
+	issue.Remedy = fmt.Sprintf("Run `slimfaas explain %[1]s` to see what is in progress. "+
+		"If the replicas hang, replace them with `slimfaas restart %[1]s`.", f.Name)
 	return issue, true
 }
 
@@ -145,16 +146,16 @@ func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 	if f.DeadLetters == 0 {
 		return Issue{}, false
 	}
-	noun := "calls"
+	noun, keptAs := "calls", "them as dead letters"
 	if f.DeadLetters == 1 {
-		noun = "call"
+		noun, keptAs = "call", "it as a dead letter"
 	}
 	return Issue{
 		Kind: DeadLetters, Severity: Warning, deadLetterCount: f.DeadLetters,
-		Text:   fmt.Sprintf("%d %s of %s failed for good.", f.DeadLetters, noun, f.Name),
-		Reason: fmt.Sprintf("The queue keeps the %s.", noun),
-		Remedy: fmt.Sprintf("`slimfaas dead-letters list %[1]s` says why. "+
-			"`slimfaas dead-letters redrive %[1]s` sends the %[2]s again.", f.Name, noun),
+		Text:   fmt.Sprintf("%d async %s to %s failed permanently.", f.DeadLetters, noun, f.Name),
+		Reason: fmt.Sprintf("The queue keeps %s.", keptAs),
+		Remedy: fmt.Sprintf("Run `slimfaas dead-letters list %[1]s` to see why, "+
+			"and `slimfaas dead-letters redrive %[1]s` to retry the %[2]s.", f.Name, noun),
 	}, true
 }
 

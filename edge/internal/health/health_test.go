@@ -47,10 +47,10 @@ func TestFailingCalls(t *testing.T) {
 	}{
 		"exactly a fifth failed": {callsFinishedAgo(0, twentySuccesses[4:]+"xxxx"), ""},
 		"more than a fifth failed": {callsFinishedAgo(0, twentySuccesses[5:]+"xxxxx"),
-			"bad: f fails 5 of its last 20 calls."},
+			"bad: f failed 5 of its last 20 calls."},
 		"single failure": {callsFinishedAgo(0, "x"), ""},
 		"both of two calls failed": {callsFinishedAgo(59, "xx"),
-			"2 of its last 2 calls. The last call that failed got the"},
+			"2 of its last 2 calls. The last failed call returned status 500"},
 		"failures older than a minute": {callsFinishedAgo(61, "xx"), ""},
 		"failures on two edges add up": {callsFinishedAgo(1, "xxx", callsFinishedAgo(2, "xxx"),
 			callsFinishedAgo(3, twentySuccesses)), "6 of its last 20"},
@@ -82,36 +82,36 @@ func TestFunctionIssues(t *testing.T) {
 		}, ""},
 		"ready, but no restart observed": {Function{
 			RecentCalls: callsFinishedAgo(6, "xxx"), ReadySince: secondsAgo(1),
-		}, "fails 3 of"},
+		}, "failed 3 of"},
 		"first start within the threshold": {Function{StartingSince: secondsAgo(10)}, ""},
 		"slow start with a pending request": {Function{
 			StartingSince: secondsAgo(11), PendingSince: secondsAgo(11),
-		}, "bad: f takes long to start."},
+		}, "bad: f is slow to start."},
 		"start under twice its typical time": {Function{
 			StartingSince: secondsAgo(119), TypicalStartTime: time.Minute, OldestAsyncDueAt: secondsAgo(119),
 		}, ""},
 		"start far over its typical time": {Function{
 			StartingSince: secondsAgo(6), TypicalStartTime: time.Second,
-		}, "usually takes 1 s."},
+		}, "usually takes 1s."},
 		"slow start with a known reason": {Function{
 			StartingSince: longAgo, NotReadyReason: "no room",
-		}, "What is known: no room."},
+		}, "Details: no room."},
 		"crash with no ready replica": {Function{
 			StartingSince: longAgo, CrashMessage: "status 1",
-		}, "bad: f crashes."},
+		}, "bad: f is crashing."},
 		"crash with another replica ready": {Function{
 			ReadySince: longAgo, CrashMessage: "status 1",
-		}, "warn: A replica of f crashes."},
+		}, "warn: A replica of f is crashing."},
 		"long annotation error is truncated": {Function{
 			AnnotationErrors: strings.Repeat("€", 999), OldestAsyncDueAt: longAgo,
 		}, "€ …"},
 		"async calls stuck behind a running call": {Function{
 			ReadySince: longAgo, OldestAsyncDueAt: secondsAgo(11), RunningAsyncCalls: 1,
-		}, "hold all places"},
+		}, "occupy all concurrency slots"},
 		"async calls stuck with none running": {Function{
 			ReadySince: longAgo, OldestAsyncDueAt: secondsAgo(11),
-		}, "No edge delivers"},
-		"pending request, but no start": {Function{PendingSince: secondsAgo(11)}, "Nobody starts a replica."},
+		}, "No edge is delivering"},
+		"pending request, but no start": {Function{PendingSince: secondsAgo(11)}, "No replica is being started."},
 		"old calls, but only just ready": {Function{
 			ReadySince: secondsAgo(1), OldestAsyncDueAt: longAgo, PendingSince: longAgo,
 		}, ""},
@@ -126,7 +126,7 @@ func TestFunctionIssues(t *testing.T) {
 			ReadySince: longAgo, OldestAsyncDueAt: longAgo, AwaitingCallback: 1,
 		}, "for their callbacks"},
 		"one dead letter": {Function{DeadLetters: 1},
-			"1 call of f failed for good. The queue keeps the call."},
+			"1 async call to f failed permanently. The queue keeps it as a dead letter."},
 	} {
 		c.f.Name = "f"
 		wantIssue(t, name, Input{Functions: []Function{c.f}}, c.want)
@@ -141,14 +141,14 @@ func TestSystemIssues(t *testing.T) {
 	inputWithLateSchedule := func(s LateSchedule) Input { return Input{LateSchedules: []LateSchedule{s, s}} }
 	wantIssue(t, "all nodes reachable", inputWithThreeNodes(2*time.Second), "")
 	wantIssue(t, "one node unreachable",
-		inputWithThreeNodes(4*time.Second), "node c is away. 2 of 3 nodes answer, and the queue needs 2.")
+		inputWithThreeNodes(4*time.Second), "node c is unreachable. 2 of 3 nodes are reachable, and the queue needs 2.")
 	wantIssue(t, "schedule only just overdue", inputWithLateSchedule(LateSchedule{OverdueBy: time.Second}), "")
 	wantIssue(t, "overdue schedule with an active run",
 		inputWithLateSchedule(LateSchedule{OverdueBy: time.Hour, HasActiveRun: true}), "")
 	wantIssue(t, "overdue schedule without a run", inputWithLateSchedule(LateSchedule{OverdueBy: time.Hour}),
-		"no run goes on")
+		"no run is in progress")
 	wantIssue(t, "new run after a failed one",
-		inputWithLateSchedule(LateSchedule{Job: "j", HasActiveRun: true, LastFailure: "1"}), "warn: A schedule of the job j")
+		inputWithLateSchedule(LateSchedule{Job: "j", HasActiveRun: true, LastFailure: "1"}), "warn: A schedule of job j")
 }
 
 func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
@@ -166,10 +166,11 @@ func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
 			t.Errorf("a long reason: %s", issue.Reason)
 		}
 	}
-	if texts != "The queue has no leader. 2000 functions crash. 4000 calls of 2000 functions failed for good. " {
+	if texts != "The queue has no leader. 2000 functions are crashing. "+
+		"4000 async calls to 2000 functions failed permanently. " {
 		t.Error(texts)
 	}
-	if worst := WorstByFunction(issues); len(worst) != 2000 || worst["f7"].Text != "f7 crashes." {
+	if worst := WorstByFunction(issues); len(worst) != 2000 || worst["f7"].Text != "f7 is crashing." {
 		t.Errorf("%d functions have issues, and f7 has %+v", len(worst), worst["f7"])
 	}
 }

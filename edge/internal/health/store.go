@@ -24,7 +24,7 @@ func findFullStore(store *FullStore) []Issue {
 		issue.Remedy = remedyPrefix + "add disk space."
 	}
 	if store.RefusesWrites {
-		issue.Severity, issue.Text = Critical, "The data store is full and refuses writes."
+		issue.Severity, issue.Text = Critical, "The data store is full and is rejecting writes."
 	}
 	return []Issue{issue}
 }

@@ -25,12 +25,12 @@ func Summarize(issues []Issue) []Issue {
 // mergedTextFormats holds, for each kind, the format of Issue.Text for a merged issue. The format's argument
 // is the number of issues that were merged.
 var mergedTextFormats = map[Kind]string{
-	Crashing:           "%d functions crash.",
-	InvalidAnnotations: "%d functions have mistakes in their annotations.",
-	CallsFailing:       "%d functions fail more than a fifth of their calls.",
-	SlowStart:          "%d functions take long to start.",
-	CallsStuck:         "Calls of %d functions wait and do not move.",
-	ScheduleFailing:    "Schedules of %d jobs do not succeed.",
+	Crashing:           "%d functions are crashing.",
+	InvalidAnnotations: "%d functions have invalid annotations.",
+	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
+	SlowStart:          "%d functions are slow to start.",
+	CallsStuck:         "Calls to %d functions are stuck.",
+	ScheduleFailing:    "Schedules of %d jobs are failing.",
 }
 
 // mergeIssues merges several issues of one kind. The first, which is the most severe, provides the reason and
@@ -43,11 +43,11 @@ func mergeIssues(sameKind []Issue) Issue {
 	}
 	mostSevere := sameKind[0]
 	issue := Issue{Kind: mostSevere.Kind, Severity: mostSevere.Severity, Remedy: mostSevere.Remedy}
-	issue.Reason = fmt.Sprintf("They are %s. %s %s", joinNames(names), mostSevere.Text, mostSevere.Reason)
+	issue.Reason = fmt.Sprintf("Affected: %s. %s %s", joinNames(names), mostSevere.Text, mostSevere.Reason)
 	if issue.Kind == DeadLetters {
-		issue.Text = fmt.Sprintf("%d calls of %d functions failed for good.", deadLetterCount, len(sameKind))
-		issue.Reason = fmt.Sprintf("The queue keeps these calls of %s.", joinNames(names))
-		issue.Remedy = "`slimfaas dead-letters list` says why. `slimfaas dead-letters redrive NAME` sends them again."
+		issue.Text = fmt.Sprintf("%d async calls to %d functions failed permanently.", deadLetterCount, len(sameKind))
+		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
+		issue.Remedy = "Run `slimfaas dead-letters list` to see why, and `slimfaas dead-letters redrive NAME` to retry them."
 	} else {
 		issue.Text = fmt.Sprintf(mergedTextFormats[issue.Kind], len(sameKind))
 	}

@@ -35,22 +35,23 @@ type LateSchedule struct {
 func findMissingComponents(input Input) (issues []Issue) {
 	if input.FunctionTableNotSynced {
 		issues = append(issues, Issue{
-			Kind: FunctionTableNotSynced, Severity: Warning, Text: "The edge does not know its functions yet.",
-			Reason: "No queue node has told the edge.", Remedy: "`slimfaas logs edge` says whom the edge cannot reach.",
+			Kind: FunctionTableNotSynced, Severity: Warning, Text: "The edge has not loaded its functions yet.",
+			Reason: "No queue node has sent it the function table.",
+			Remedy: "Check that the queue is running. Run `slimfaas logs edge` to see which nodes are unreachable.",
 		})
 	}
 	if input.NoQueueLeader {
 		issues = append(issues, Issue{
 			Kind: NoQueueLeader, Severity: Critical, Text: "The queue has no leader.",
-			Reason: "Async calls are refused until most queue nodes are back. Functions that are awake can be called.",
-			Remedy: "Start the queue nodes that are down. `slimfaas logs queue` says why they ended.",
+			Reason: "Async calls are rejected until a majority of queue nodes is up. Functions that are awake still work.",
+			Remedy: "Start the queue nodes that are down. Run `slimfaas logs queue` to see why they stopped.",
 		})
 	}
 	if input.NoLeadingScaler {
 		issues = append(issues, Issue{
-			Kind: NoLeadingScaler, Severity: Critical, Text: "No scaler leads.",
-			Reason: "Functions that are awake can be called. None goes to sleep, and none wakes unless a scaler runs.",
-			Remedy: "Start a scaler if none runs. `slimfaas logs scaler` says what a scaler waits for.",
+			Kind: NoLeadingScaler, Severity: Critical, Text: "No scaler is the leader.",
+			Reason: "Functions that are awake still work, but do not scale down. Cold starts need a running scaler.",
+			Remedy: "Start a scaler if none is running. Otherwise run `slimfaas logs scaler` to see what it is waiting for.",
 		})
 	}
 	return issues
@@ -73,12 +74,14 @@ func findDownNodes(nodes []Node) []Issue {
 		return nil
 	}
 	issue := Issue{
-		Kind: NodeDown, Severity: Warning, Text: fmt.Sprintf("The queue node %s is away.", downNodes[0]),
-		Reason: fmt.Sprintf("%d of %d nodes answer, and the queue needs %d.", reachableVoters, voterCount, voterCount/2+1),
-		Remedy: fmt.Sprintf("Start %s again, or mend the network. `slimfaas logs queue` says more.", joinNames(downNodes)),
+		Kind: NodeDown, Severity: Warning, Text: fmt.Sprintf("Queue node %s is unreachable.", downNodes[0]),
+		Reason: fmt.Sprintf("%d of %d nodes are reachable, and the queue needs %d.",
+			reachableVoters, voterCount, voterCount/2+1),
+		Remedy: fmt.Sprintf("Restart %s, or check the network. Run `slimfaas logs queue` for details.",
+			joinNames(downNodes)),
 	}
 	if len(downNodes) > 1 {
-		issue.Text = fmt.Sprintf("The queue nodes %s are away.", joinNames(downNodes))
+		issue.Text = fmt.Sprintf("Queue nodes %s are unreachable.", joinNames(downNodes))
 	}
 	return []Issue{issue}
 }
@@ -88,9 +91,9 @@ func findDownNodes(nodes []Node) []Issue {
 func findFailingSchedules(schedules []LateSchedule) (issues []Issue) {
 	reportedJobs := map[string]bool{}
 	for _, s := range schedules {
-		reason := formatDetail(fmt.Sprintf("The last run of %q did not succeed: ", s.Schedule), s.LastFailure)
+		reason := formatDetail(fmt.Sprintf("The last run of %q failed: ", s.Schedule), s.LastFailure)
 		if reason == "" && !s.HasActiveRun && s.OverdueBy > scheduleLateThreshold {
-			reason = fmt.Sprintf("%q was due more than %s ago, and no run goes on.",
+			reason = fmt.Sprintf("%q was due more than %s ago, and no run is in progress.",
 				s.Schedule, formatDuration(scheduleLateThreshold))
 		}
 		if reason == "" || reportedJobs[s.Job] {
@@ -99,8 +102,9 @@ func findFailingSchedules(schedules []LateSchedule) (issues []Issue) {
 		reportedJobs[s.Job] = true
 		issues = append(issues, Issue{
 			Kind: ScheduleFailing, Severity: Warning, Job: s.Job, Reason: reason,
-			Text:   fmt.Sprintf("A schedule of the job %s does not succeed.", s.Job),
-			Remedy: fmt.Sprintf("`slimfaas jobs %[1]s` lists the runs, and `slimfaas logs %[1]s` shows the last.", s.Job),
+			Text: fmt.Sprintf("A schedule of job %s is failing.", s.Job),
+			Remedy: fmt.Sprintf("Run `slimfaas jobs %[1]s` to list the runs, and `slimfaas logs %[1]s` to see the last one.",
+				s.Job),
 		})
 	}
 	return issues

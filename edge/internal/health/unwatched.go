@@ -11,10 +11,10 @@ func findUnwatchedNamespaces(functionNames []string) []Issue {
 	}
 	return []Issue{{
 		Kind: NamespaceNotWatched, Severity: Warning,
-		Text:   fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", joinNames(functionNames)),
-		Reason: "The calls were accepted before the watched namespaces changed, and no other workload may get them.",
+		Text:   fmt.Sprintf("Async calls to %s are waiting in an unwatched namespace.", joinNames(functionNames)),
+		Reason: "The calls were accepted before the watched namespaces changed, and cannot go to another workload.",
 		Remedy: fmt.Sprintf(
-			"Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
+			"Add the namespace back to SCALER_NAMESPACES, or cancel the calls. Run `slimfaas calls %s` to list them.",
 			functionNames[0]),
 	}}
 }
