@@ -5896,7 +5896,10 @@ type FunctionRecord struct {
 	PauseSubject string `protobuf:"bytes,32,opt,name=pause_subject,json=pauseSubject,proto3" json:"pause_subject,omitempty"`
 	// workload is name.namespace of a Kubernetes workload, however many namespaces are watched. It is empty for workers
 	// and jobs, on other platforms, and from a scaler of an older release.
-	Workload      string `protobuf:"bytes,33,opt,name=workload,proto3" json:"workload,omitempty"`
+	Workload string `protobuf:"bytes,33,opt,name=workload,proto3" json:"workload,omitempty"`
+	// warnings describe annotations that are ignored or suspicious, such as a misspelt name. Unlike problems, they do
+	// not stop the function. Scalers of older releases send none.
+	Warnings      []string `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6069,6 +6072,13 @@ func (x *FunctionRecord) GetWorkload() string {
 		return x.Workload
 	}
 	return ""
+}
+
+func (x *FunctionRecord) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type Replica struct {
@@ -8945,7 +8955,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xa6\x05\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc2\x05\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8968,7 +8978,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\x12#\n" +
 	"\rpause_subject\x18  \x01(\tR\fpauseSubject\x12\x1a\n" +
-	"\bworkload\x18! \x01(\tR\bworkload\"\xfa\x02\n" +
+	"\bworkload\x18! \x01(\tR\bworkload\x12\x1a\n" +
+	"\bwarnings\x18( \x03(\tR\bwarnings\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
