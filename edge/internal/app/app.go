@@ -27,6 +27,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -283,6 +284,8 @@ func (a *App) newDashboardCollector() *dashboard.Collector {
 		FetchQueueMembers: a.queueClient.Cluster,
 		TypicalStartTime:  a.waker.TypicalStartDuration,
 		StartedAt:         time.Now(),
+		PublicPort:        published.Parse(options.Listen.PublishedPorts)[options.Listen.publicPort()],
+		PublicTLS:         a.publicCert != nil,
 		SubscribeLoadReports: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},

@@ -29,6 +29,9 @@ type Collector struct {
 	StartedAt           time.Time // when this edge started
 	Functions           *replica.Set
 	FunctionTableSynced func() bool
+	// PublicPort and PublicTLS are copied to System.
+	PublicPort int
+	PublicTLS  bool
 	// FunctionTableDigest returns the summary of this edge's function table, which includes the name of the
 	// leading scaler.
 	FunctionTableDigest func() *wire.TableDigest
@@ -73,6 +76,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 	backlogs, system := c.backlogs, System{
 		QueueLeader: c.queueLeader, QueueNodeCount: c.queueNodeCount,
 		QueuePollIsRecent: now.Sub(c.queuePolledAt) < maxQueueDataAge,
+		PublicPort:        c.PublicPort, PublicTLS: c.PublicTLS,
 	}
 	queueStats := c.queueStats
 	if system.QueueLeader == "" || now.Sub(c.queueStatsAt) > maxQueueDataAge {
@@ -94,7 +98,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		row := DescribeFunction(f)
 		totalLoad := c.localLoad(f, now)
 		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
-		row.InFlight, row.PendingRequests = totalLoad.inFlight, totalLoad.pendingRequests
+		row.InFlight, row.PendingRequests, row.Streams = totalLoad.inFlight, totalLoad.pendingRequests, totalLoad.streams
 		row.CallsPerSecond = roundToTenths(totalLoad.callsPerSecond)
 		row.ErrorsPerSecond = roundToTenths(totalLoad.errorsPerSecond)
 		asyncCalls := backlogs[row.Name]
@@ -185,6 +189,10 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
+	row.Host = HostOf(f)
+	if warnings := record.GetWarnings(); len(warnings) > 0 {
+		row.Warning = warnings[0]
+	}
 	var starting, draining int
 	isCrashing := slices.ContainsFunc(record.GetObstacles(), replica.IsCrashDetail)
 	for _, r := range record.GetReplicas() {
@@ -221,6 +229,16 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 	return row
 }
 
+// HostOf returns the first of a function's host names that is not a wildcard, or "" if there is none.
+func HostOf(f *replica.Function) string {
+	for _, host := range f.Spec().Hosts {
+		if !strings.HasPrefix(host, "*") {
+			return host
+		}
+	}
+	return ""
+}
+
 // isIdle reports whether a function is awake only because its idle timeout has not expired yet. Scalers of
 // releases up to commit 175a176 do not set the Idle field, so they are recognized by their reason text.
 func isIdle(record *wire.FunctionRecord) bool {
@@ -245,6 +263,7 @@ func predictSleepTime(f *replica.Function, lastActiveAt, now time.Time) time.Tim
 func (c *Collector) localLoad(f *replica.Function, now time.Time) (total loadTotal) {
 	counts := f.Load().Counts()
 	total.inFlight, total.pendingRequests = counts.SyncCalls+counts.Deliveries, counts.Pending
+	total.streams = counts.Streams
 	total.recentCalls, total.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
 	if history := c.callCounts[f.Name()]; history != nil {
 		total.callsPerSecond, total.errorsPerSecond = history.ratesPerSecond()

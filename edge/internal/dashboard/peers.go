@@ -106,6 +106,7 @@ func (e *peerEdge) trackFullReport(report *wire.LoadReport) {
 // loadTotal is the load of one function, summed over several edges.
 type loadTotal struct {
 	inFlight, pendingRequests       int64
+	streams                         int64 // the part of inFlight that is streaming
 	callsPerSecond, errorsPerSecond float64
 	lastActiveAt                    time.Time // when the last call ended; zero if there was none
 	isIncomplete                    bool      // some edge has not sent a full report yet
@@ -131,6 +132,7 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 			continue
 		}
 		total.inFlight += int64(reported.load.GetInFlight()) + int64(reported.load.GetDeliveries())
+		total.streams += int64(reported.load.GetStreams())
 		total.pendingRequests += int64(reported.load.GetParked())
 		total.recentCalls.Add(load.DecodeOutcomes(reported.load, reported.receivedAt, now))
 		if at := load.ReportedPendingSince(reported.load, reported.receivedAt); !at.IsZero() &&

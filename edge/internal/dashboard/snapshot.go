@@ -35,6 +35,10 @@ type FunctionRow struct {
 	// healthy.
 	IssueKind health.Kind `json:"Trouble,omitempty"`
 	IssueText string      `json:"TroubleText,omitempty"`
+	// Warning is the first warning about the function's annotations, such as a misspelt name.
+	Warning string `json:"Warning,omitempty"`
+	// Host is the host name at which the function is served, or empty if it has none.
+	Host string `json:"Host,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
@@ -48,6 +52,8 @@ type FunctionRow struct {
 	// all edges.
 	InFlight        int64 `json:"InFlight,omitempty"`
 	PendingRequests int64 `json:"Parked,omitempty"`
+	// Streams counts those calls in flight that are open streams or upgraded connections.
+	Streams int64 `json:"Streams,omitempty"`
 	// CallsPerSecond and ErrorsPerSecond are the rates of finished and failed calls, across all edges.
 	CallsPerSecond  float64 `json:"Calls,omitempty"`
 	ErrorsPerSecond float64 `json:"Errors,omitempty"`
@@ -70,6 +76,10 @@ type System struct {
 	QueuePollIsRecent   bool   `json:"Asked"`  // if false, QueueLeader may be stale
 	QueueNodeCount      int    `json:"Nodes"`
 	FunctionTableSynced bool   `json:"Synced"` // the edge has the complete function table
+	// PublicPort is the port at which users reach the functions, or 0 if unknown. PublicTLS is true if it serves
+	// HTTPS.
+	PublicPort int  `json:"Port,omitempty"`
+	PublicTLS  bool `json:"TLS,omitempty"`
 }
 
 // Snapshot is the state of the installation at one moment. Functions is sorted by name.

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -57,10 +57,5 @@ type publicAddress struct {
 }
 
 func (a *API) publicAddressOf(f *replica.Function) publicAddress {
-	address := publicAddress{Port: a.PublishedPorts[a.PublicPort], TLS: a.PublicTLS}
-	hosts := f.Spec().Hosts
-	if i := slices.IndexFunc(hosts, func(host string) bool { return !strings.HasPrefix(host, "*") }); i >= 0 {
-		address.Host = hosts[i]
-	}
-	return address
+	return publicAddress{Port: a.PublishedPorts[a.PublicPort], Host: dashboard.HostOf(f), TLS: a.PublicTLS}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -161,14 +162,15 @@ func joinPathAndQuery(path, query string) string {
 
 // activityResponse is the response of /activity/{function}.
 type activityResponse struct {
-	Replicas      []replicaJSON `json:"Replicas"`
-	Subscriptions []string      `json:"Hears"`  // names of the events that the function subscribes to
-	EventAttempts []attemptJSON `json:"Events"` // recent, newest first; likewise CallAttempts
-	CallAttempts  []attemptJSON `json:"Calls"`
-	PublicAddress publicAddress `json:"Public"`
+	Replicas      []replicaJSON    `json:"Replicas"`
+	Subscriptions []string         `json:"Hears"`  // names of the events that the function subscribes to
+	EventAttempts []attemptJSON    `json:"Events"` // recent, newest first; likewise CallAttempts
+	CallAttempts  []attemptJSON    `json:"Calls"`
+	PublicAddress publicAddress    `json:"Public"`
+	Settings      functionSettings `json:"Settings"`
 }
 
-// serveActivity serves /activity/{function}: the function's replicas and its recent delivery attempts.
+// serveActivity serves /activity/{function}: the function's replicas, settings and recent delivery attempts.
 func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
@@ -178,7 +180,7 @@ func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Req
 		Replicas: localFunctionStateOf(f).Replicas, Subscriptions: []string{}, EventAttempts: []attemptJSON{},
 		CallAttempts: []attemptJSON{},
 	}
-	result.PublicAddress = a.publicAddressOf(f)
+	result.PublicAddress, result.Settings = a.publicAddressOf(f), settingsOf(f.Spec(), time.Now())
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}

@@ -1,0 +1,25 @@
+package dashboard_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestSnapshotHasAddressAndWarning(t *testing.T) {
+	t.Parallel()
+	collector := newCollector()
+	collector.PublicPort, collector.PublicTLS = 8443, true
+	collector.Functions.Apply(
+		&wire.FunctionRecord{Name: "shop", Version: &wire.Version{Epoch: 1, Seq: 1}, Warnings: []string{"first", "second"}},
+		&function.Specification{Hosts: []string{"*.example.org", "shop.example.org"}})
+	snapshot := collector.Collect(time.Now())
+	if system := snapshot.System; system.PublicPort != 8443 || !system.PublicTLS {
+		t.Errorf("System = %+v, want port 8443 with TLS", system)
+	}
+	if row := snapshot.Functions[0]; row.Host != "shop.example.org" || row.Warning != "first" {
+		t.Errorf("row = %+v, want the host without a wildcard and the first warning", row)
+	}
+}
