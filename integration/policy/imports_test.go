@@ -90,7 +90,7 @@ var allowedImporters = map[string][]string{
 	"go.yaml.in/yaml": {
 		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate",
 	},
-	"golang.org/x/term":           {"shared/cli"},
+	"golang.org/x/term":           {"shared/cli", "shared/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect"},
 	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube"},
 	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube"},
