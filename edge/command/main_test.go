@@ -45,7 +45,7 @@ func TestCommands(t *testing.T) {
 		{"status", 0, `"NumberRequested": 2`, ""},
 		{"explain nope", 1, "", `edge: explain: there is no function "nope" here; ` + "`edge ls` lists them\n"},
 		{"dead-letters purge fib", 2, "", "--all"},
-		{"call --help", 0, "edge call fibonacci1 /hello/world", ""},
+		{"call --help", 0, "edge call api /hello/world", ""},
 		{"health", 0, "", ""},
 		{"version", 0, "edge ", ""},
 		{"config-doc", 0, "| `EDGE_QUEUE_API` |", ""},

@@ -62,6 +62,10 @@ type LocalWorkload struct {
 	Problems []string `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 
+	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
+	Command string `json:"command,omitempty"`
+	Image   string `json:"image,omitempty"`
+
 	Replicas []LocalReplica `json:"replicas"`
 }
 

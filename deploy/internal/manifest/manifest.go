@@ -98,6 +98,8 @@ type Function struct {
 	EnvironmentFile string `json:"EnvironmentFile,omitempty"`
 	// EnvironmentOverrides is `environment:` alone. It is set only together with EnvironmentFile.
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"`
+	// DisplayCommand is Command as it may be shown to operators, without secrets.
+	DisplayCommand string `json:"DisplayCommand,omitempty"`
 	// Spec is parsed from the annotations, with defaults for invalid ones.
 	Spec function.Specification `json:"-"`
 	// Inherits holds the NAME=value lines that its processes inherit. If it is nil, they inherit the

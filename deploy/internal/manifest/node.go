@@ -41,6 +41,7 @@ type node struct {
 	kind     nodeKind
 	text     string  // the value of a scalar
 	isSecret bool    // text came from a substituted variable, and must never be shown
+	rawText  string  // text before variables were substituted; set only if isSecret is
 	items    []*node // the elements of a list
 	fields   []field // the keys of a mapping, in file order
 }

@@ -235,8 +235,9 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
 	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
 	out.Command = b.readCommand(n.get("command"), keyPath+".command")
+	out.DisplayCommand = displayCommand(n.get("command"))
 	if debug := n.get("debugUrl"); debug != nil {
-		out.DebugURL, out.Command = b.readDebugURL(debug, keyPath+".debugUrl"), nil
+		out.DebugURL, out.Command, out.DisplayCommand = b.readDebugURL(debug, keyPath+".debugUrl"), nil, ""
 	} else if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that somebody else runs)")
 	}

@@ -46,6 +46,9 @@ func (v Variables) expandTree(n *node, keyPath string) []Problem {
 				Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file", name),
 			})
 		}
+		if usedVariable {
+			n.rawText = n.text
+		}
 		n.text, n.isSecret = text, usedVariable
 	case list:
 		for i, item := range n.items {

@@ -74,7 +74,7 @@ func (a *App) buildServers() {
 		AccessLog: accessLog, LoadShedder: a.loadShedder,
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,
-		HealthIssues:  a.healthChecker.Issues,
+		HealthIssues: a.healthChecker.Issues, FunctionSummaries: a.healthChecker.Summaries,
 		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
 		NonBrowserAgents: options.Access.NonBrowserAgents,
 		PublishedPorts:   published.Parse(options.Listen.PublishedPorts), PublicPort: options.Listen.publicPort(),

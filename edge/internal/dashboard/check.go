@@ -29,6 +29,7 @@ type HealthChecker struct {
 
 	mu        sync.Mutex // guards the fields below
 	issues    []health.Issue
+	summaries map[string]FunctionSummary
 	checkedAt time.Time
 	checkDone chan struct{} // closed when the running check ends; nil if none is running
 }
@@ -47,8 +48,10 @@ func (c *HealthChecker) Run(ctx context.Context) {
 		case <-c.checkRequested:
 		}
 		c.collector.pollOnce(ctx)
-		issues := c.collector.Collect(time.Now()).allIssues
+		snapshot := c.collector.Collect(time.Now())
+		issues, summaries := snapshot.allIssues, c.collector.summarize(snapshot.Functions, time.Now())
 		c.mu.Lock()
+		c.summaries = summaries
 		close(c.checkDone)
 		c.issues, c.checkedAt, c.checkDone = issues, time.Now(), nil
 		c.mu.Unlock()

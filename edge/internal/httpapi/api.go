@@ -35,6 +35,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
@@ -84,6 +85,8 @@ type Options struct {
 	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
 	// are reported.
 	HealthIssues func(ctx context.Context) (issues []health.Issue, ok bool)
+	// FunctionSummaries returns what the latest call of HealthIssues found out about functions. It may be nil.
+	FunctionSummaries func() map[string]dashboard.FunctionSummary
 	// OperatorRoutesOnPublic serves the operator routes on the public listener too.
 	OperatorRoutesOnPublic bool
 	// FunctionTableSynced reports whether the edge has received the complete function table, which is the

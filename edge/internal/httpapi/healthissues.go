@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
@@ -12,8 +13,8 @@ import (
 // the queue, so that an unresponsive queue is reported as an issue.
 const healthCheckTimeout = 3 * time.Second
 
-// addHealthIssues adds the health issues to the response of GET /, if the request has the query parameter
-// "troubles" and the caller may use the operator routes.
+// addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
+// if the request has the query parameter "troubles" and the caller may use the operator routes.
 func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *RequestInfo) {
 	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
 		!r.URL.Query().Has("troubles") {
@@ -27,8 +28,17 @@ func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *Req
 	}
 	response.Issues = health.Summarize(issues)
 	worstIssues := health.WorstByFunction(issues)
+	response.NowUnixMs = time.Now().UnixMilli()
+	var summaries map[string]dashboard.FunctionSummary
+	if a.FunctionSummaries != nil {
+		summaries = a.FunctionSummaries()
+	}
 	for i := range response.Functions {
 		entry := &response.Functions[i]
 		entry.IssueKind, entry.IssueText = worstIssues[entry.Name].Kind, worstIssues[entry.Name].Text
+		entry.FunctionSummary = summaries[entry.Name]
+		if f, ok := a.FindFunction(entry.Name); ok {
+			entry.Address = a.publicAddressOf(f)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
@@ -14,8 +15,12 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 	fx.api.HealthIssues = func(context.Context) ([]health.Issue, bool) {
 		return []health.Issue{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
 	}
+	fx.api.FunctionSummaries = func() map[string]dashboard.FunctionSummary {
+		return map[string]dashboard.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
+	}
 	response := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/?troubles").Body.String()
-	if !strings.Contains(response, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(response, `"Troubles":[{`) {
+	if !strings.Contains(response, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(response, `"Troubles":[{`) ||
+		!strings.Contains(response, `"SleepsAt":7,"DeadLetters":2`) {
 		t.Errorf("an operator gets %s", response)
 	}
 	for caseName, body := range map[string]string{
@@ -24,7 +29,7 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 		"a function":          doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/?troubles").Body.String(),
 		"the public listener": doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/?troubles").Body.String(),
 	} {
-		if strings.Contains(body, "Trouble") || !strings.Contains(body, "fibonacci") {
+		if strings.Contains(body, "Trouble") || strings.Contains(body, "SleepsAt") || !strings.Contains(body, "fibonacci") {
 			t.Errorf("%s gets %s", caseName, body)
 		}
 	}

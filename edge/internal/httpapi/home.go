@@ -20,6 +20,8 @@ type homeResponse struct {
 	Functions []homeFunction `json:"Functions"`
 	Links     []homeLink     `json:"Links"`
 	Issues    []health.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
+	// NowUnixMs is the edge's time, to which SleepsAt relates. It is set together with Issues.
+	NowUnixMs int64 `json:"Now,omitempty"`
 }
 
 type homeFunction struct {
@@ -30,6 +32,10 @@ type homeFunction struct {
 
 	IssueKind health.Kind `json:"Trouble,omitempty"` // the most severe health issue
 	IssueText string      `json:"TroubleText,omitempty"`
+
+	// Like the health issues, these are only for operators who pass ?troubles.
+	Address publicAddress `json:"Address,omitzero"`
+	dashboard.FunctionSummary
 }
 
 type homeLink struct {

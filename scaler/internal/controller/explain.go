@@ -22,6 +22,9 @@ type Explanation struct {
 	Reason            string         `json:"Reason"`
 	Inputs            DecisionInputs `json:"Facts"`
 	WhatWouldChangeIt string         `json:"WhatWouldChangeIt"`
+	// Command is the command line of a local process, without secrets. Images are those of the containers.
+	Command string   `json:"Command,omitempty"`
+	Images  []string `json:"Images,omitempty"`
 	// Restarting is true while the function's replicas are being replaced.
 	Restarting bool `json:"Restarting,omitempty"`
 	// Pause is set while an operator holds the function at zero replicas.
@@ -118,6 +121,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	d, input := st.decision, st.decisionInput
 	e := &Explanation{
 		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: d.WhatWouldChangeIt,
+		Command: f.Command, Images: f.Images,
 		Restarting:      st.restart != nil,
 		WaitingFor:      concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls),
 		Port:            describePort(f),

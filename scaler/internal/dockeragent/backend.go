@@ -109,7 +109,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 		StoppedByUser: w.planner.StoppedByUser(), Finished: w.planner.HasFinished(), Problems: w.problems(),
 	}
 	if primary := w.primaryContainer(); primary != nil {
-		state.Namespace = primary.namespace
+		state.Namespace, state.Image = primary.namespace, primary.image
 		state.Warnings = slices.Clone(primary.warnings)
 	}
 	for _, r := range w.planner.Replicas() {

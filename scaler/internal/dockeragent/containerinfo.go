@@ -44,6 +44,7 @@ type containerInfo struct {
 	project      string         // Compose project; empty if not started by Compose
 	functionName string
 	namespace    string
+	image        string
 	labels       map[string]string
 	createdAt    time.Time
 
@@ -77,7 +78,7 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	info := &containerInfo{
 		project: labels[composeProject], functionName: functionName(labels, name),
 		namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
-		labels:    labels, createdAt: parseEngineTime(c.Created), inspected: c,
+		labels:    labels, createdAt: parseEngineTime(c.Created), inspected: c, image: c.Config.Image,
 	}
 	info.state = plan.Container{
 		ID: c.ID, Name: name, IsClone: labels[labelCloneOf] != "", SettingsHash: labels[labelSettingsHash],

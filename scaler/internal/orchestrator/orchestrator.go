@@ -98,6 +98,9 @@ type Workload struct {
 	ReplicaCreateError string
 	// DriverWarnings are the driver's warnings for users, of one sentence each.
 	DriverWarnings []string
+	// Command is the command line of a local process, without secrets. Images are those of the containers.
+	Command string
+	Images  []string
 
 	Replicas []Replica
 }

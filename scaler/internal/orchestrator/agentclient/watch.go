@@ -198,8 +198,11 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		Annotations: src.Annotations, DesiredReplicas: src.Wanted, Revision: formatRevision(src.Revision),
 		ExternallyManaged: src.Fixed,
 		StoppedByUser:     src.StoppedByUser, RanToCompletion: src.Finished, SetupErrors: src.Problems,
-		DriverWarnings: src.Warnings,
-		Replicas:       make([]orchestrator.Replica, 0, len(src.Replicas)),
+		DriverWarnings: src.Warnings, Command: src.Command,
+		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
+	}
+	if src.Image != "" {
+		workload.Images = []string{src.Image}
 	}
 	for i := range src.Replicas {
 		workload.Replicas = append(workload.Replicas, replicaFromWire(&src.Replicas[i]))

@@ -53,6 +53,7 @@ type workloadObject struct {
 	containerNames, previousContainerNames []string
 
 	templateHash string
+	images       []string
 }
 
 // revision returns a version that changes with the object's spec but not with its status. It also changes
@@ -182,7 +183,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d),
 		resourceRequests: resourceRequestsOf(&d.Spec.Template.Spec),
 		podLabels:        d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
-		templateHash:      templateHash(&d.Spec.Template),
+		templateHash: templateHash(&d.Spec.Template), images: containerImages(d.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
@@ -198,6 +199,13 @@ func containerNames(containers []corev1.Container) (names []string) {
 	return names
 }
 
+func containerImages(containers []corev1.Container) (images []string) {
+	for i := range containers {
+		images = append(images, containers[i].Image)
+	}
+	return images
+}
+
 func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 	o := &workloadObject{
 		workloadRef: workloadRef{s.Namespace, kindStatefulSet, s.Name}, uid: string(s.UID), generation: s.Generation,
@@ -207,7 +215,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		createdAt:       s.CreationTimestamp.Time, resourceRequests: resourceRequestsOf(&s.Spec.Template.Spec),
 		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		podLabels:         s.Spec.Template.Labels, containerNames: containerNames(s.Spec.Template.Spec.Containers),
-		templateHash:      templateHash(&s.Spec.Template),
+		templateHash: templateHash(&s.Spec.Template), images: containerImages(s.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&s.ObjectMeta),
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
@@ -452,7 +460,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
 		CreatedAt:       o.createdAt,
 		DesiredReplicas: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
-		NoScaleDownReason: o.noScaleDownReason(),
+		NoScaleDownReason: o.noScaleDownReason(), Images: o.images,
 	}
 	if o.replicas > 0 {
 		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])

@@ -1,0 +1,33 @@
+package manifest_test
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+)
+
+func TestDisplayCommandHidesSecrets(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]string{
+		`npm start`:                                 `npm start`,
+		`[node, server.js, --port, "{port}"]`:       `node server.js --port {port}`,
+		`app --db ${DB}`:                            `app --db ${DB}`,
+		`[app, "${DB}"]`:                            `app ${DB}`,
+		`A=hunter2 B="hunter 2" app --level=3`:      `A=*** B=*** app --level=3`,
+		`[env, "A=hunter 2", app]`:                  `env A=*** app`,
+		`[sh, -c, "A=hunter2 app"]`:                 `sh -c 'A=*** app'`,
+		`redis-server --requirepass hunter2 --save`: `redis-server --requirepass *** --save`,
+		`[app, --api-key=hunter2]`:                  `app --api-key=***`,
+		`app postgres://me:hunter2@db/x?sig=abc`:    `app postgres://***@db/x?sig=***`,
+	} {
+		m, err := manifest.ReadText(filepath.Join(t.TempDir(), "slimfaas.local.yaml"),
+			"functions:\n  shop:\n    command: "+command+"\n", manifest.NewVariables([]string{"DB=hunter2"}))
+		if err != nil {
+			t.Fatalf("%s: %v", command, err)
+		}
+		if got := m.Functions[0].DisplayCommand; got != want {
+			t.Errorf("%s is shown as %s, want %s", command, got, want)
+		}
+	}
+}
