@@ -93,6 +93,11 @@ type Listed struct {
 	ID string `json:"id"`
 	// Ticks is the expiry time in .NET ticks. If the item never expires, it is -1, or null for hashsets.
 	Ticks *int64 `json:"expireAtUtcTicks"`
+	// Size, in bytes, is set only if the request had details=true. So are ContentType and FileName, for a
+	// file that has them.
+	Size        *uint64 `json:"size,omitempty"`
+	ContentType string  `json:"contentType,omitempty"`
+	FileName    string  `json:"fileName,omitempty"`
 }
 
 // .NET counts ticks of 100 ns from the year 1.

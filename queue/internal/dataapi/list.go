@@ -21,7 +21,8 @@ const maxListEntries = 10_000
 
 // serveList responds with the IDs of the items in one table (sets, hashsets or files) and their expiry times,
 // ordered by ID. The exception is a request for sets or hashsets without prefix, after or limit: its response
-// is sorted by expiry time, for compatibility with SlimFaas for .NET, which has no paging.
+// is sorted by expiry time, for compatibility with SlimFaas for .NET, which has no paging. With
+// details=true, each entry also has the item's size, and a file's content type and name.
 func (r *dataRequest) serveList(ctx context.Context) error {
 	limit := maxListEntries
 	if text := r.query["limit"]; text != "" {
@@ -32,12 +33,16 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 		}
 		limit = min(limit, maxListEntries)
 	}
+	withDetails, err := strconv.ParseBool(cmp.Or(r.query["details"], "false"))
+	if err != nil {
+		return badRequestf("details must be true or false.")
+	}
 	// Wait until the local state includes every write committed so far.
 	if err := r.service.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	type entry struct {
-		id string
+		data.ListEntry
 		// expiresAtMs is in Unix milliseconds, or 0 if the item never expires.
 		expiresAtMs int64
 	}
@@ -47,10 +52,18 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 		for id, expiresAt := range state.List(r.GetTable(), r.GetNamespace(), r.query["prefix"],
 			r.query["after"], nowUnixMs) {
 			if len(entries) == limit {
-				r.setNextLink(entries[limit-1].id)
+				r.setNextLink(entries[limit-1].ID)
 				break
 			}
-			entries = append(entries, entry{id, expiresAt})
+			e := entry{data.ListEntry{ID: id}, expiresAt}
+			if withDetails {
+				item, _ := state.Get(r.GetTable(), datafsm.Key(r.GetNamespace(), id), nowUnixMs) // just listed
+				e.Size = new(item.Size)
+				if r.GetTable() == wire.DataTable_DATA_TABLE_FILES {
+					e.ContentType, e.FileName = item.FileMetadata()
+				}
+			}
+			entries = append(entries, e)
 		}
 	})
 	isPaged := r.query["prefix"]+r.query["after"]+r.query["limit"] != ""
@@ -61,7 +74,7 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 	// otherwise.
 	listed := make([]data.ListEntry, len(entries))
 	for i, e := range entries {
-		listed[i].ID = e.id
+		listed[i] = e.ListEntry
 		if e.expiresAtMs != 0 {
 			listed[i].Ticks = new(data.UnixMsToTicks(e.expiresAtMs))
 		} else if r.GetTable() != wire.DataTable_DATA_TABLE_HASHSETS {
@@ -82,7 +95,7 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 // setNextLink sets the Link header to the URL of the next page, which starts after lastID.
 func (r *dataRequest) setNextLink(lastID string) {
 	next := url.Values{"after": {lastID}}
-	for _, name := range []string{"prefix", "limit", "namespace"} {
+	for _, name := range []string{"prefix", "limit", "namespace", "details"} {
 		if value := r.query[name]; value != "" {
 			next.Set(name, value)
 		}
