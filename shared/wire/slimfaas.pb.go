@@ -4879,6 +4879,7 @@ func (x *DemandRequest) GetWithTrouble() bool {
 
 type ClusterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithStatus    bool                   `protobuf:"varint,1,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // also fill in status
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4913,6 +4914,13 @@ func (*ClusterRequest) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
+func (x *ClusterRequest) GetWithStatus() bool {
+	if x != nil {
+		return x.WithStatus
+	}
+	return false
+}
+
 type ClusterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -4923,6 +4931,7 @@ type ClusterResponse struct {
 	CommitIndex   uint64                 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	Members       []*Member              `protobuf:"bytes,7,rep,name=members,proto3" json:"members,omitempty"`
 	Installation  string                 `protobuf:"bytes,8,opt,name=installation,proto3" json:"installation,omitempty"`
+	Status        *ProcessStatus         `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"` // only with with_status; an older node omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5013,6 +5022,509 @@ func (x *ClusterResponse) GetInstallation() string {
 	return ""
 }
 
+func (x *ClusterResponse) GetStatus() *ProcessStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+// ProcessStatus is what an edge, a queue node or a scaler reports about itself for `slimfaas doctor`.
+type ProcessStatus struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version            string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	NowUnixMs          int64                  `protobuf:"varint,3,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // by its own clock
+	Certificates       []*CertificateStatus   `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	Disk               *DiskStatus            `protobuf:"bytes,5,opt,name=disk,proto3" json:"disk,omitempty"`                                                       // queue nodes only
+	Access             *AccessSettings        `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`                                                   // edges only
+	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`             // only the leading scaler, once it has listed the workloads
+	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"` // scalers only
+	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                              // the scaler runs on Kubernetes
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *ProcessStatus) Reset() {
+	*x = ProcessStatus{}
+	mi := &file_slimfaas_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessStatus) ProtoMessage() {}
+
+func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
+func (*ProcessStatus) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *ProcessStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ProcessStatus) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ProcessStatus) GetNowUnixMs() int64 {
+	if x != nil {
+		return x.NowUnixMs
+	}
+	return 0
+}
+
+func (x *ProcessStatus) GetCertificates() []*CertificateStatus {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetDisk() *DiskStatus {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetAccess() *AccessSettings {
+	if x != nil {
+		return x.Access
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetConfigWarnings() *ConfigWarnings {
+	if x != nil {
+		return x.ConfigWarnings
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetMissingPermissions() []*MissingPermission {
+	if x != nil {
+		return x.MissingPermissions
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetUsesRbac() bool {
+	if x != nil {
+		return x.UsesRbac
+	}
+	return false
+}
+
+type CertificateStatus struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Use             string                 `protobuf:"bytes,1,opt,name=use,proto3" json:"use,omitempty"` // internal, CA or public
+	NotBeforeUnixMs int64                  `protobuf:"varint,2,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
+	NotAfterUnixMs  int64                  `protobuf:"varint,3,opt,name=not_after_unix_ms,json=notAfterUnixMs,proto3" json:"not_after_unix_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *CertificateStatus) Reset() {
+	*x = CertificateStatus{}
+	mi := &file_slimfaas_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateStatus) ProtoMessage() {}
+
+func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
+func (*CertificateStatus) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *CertificateStatus) GetUse() string {
+	if x != nil {
+		return x.Use
+	}
+	return ""
+}
+
+func (x *CertificateStatus) GetNotBeforeUnixMs() int64 {
+	if x != nil {
+		return x.NotBeforeUnixMs
+	}
+	return 0
+}
+
+func (x *CertificateStatus) GetNotAfterUnixMs() int64 {
+	if x != nil {
+		return x.NotAfterUnixMs
+	}
+	return 0
+}
+
+type DiskStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UsedPercent   float64                `protobuf:"fixed64,1,opt,name=used_percent,json=usedPercent,proto3" json:"used_percent,omitempty"`
+	RejectPercent float64                `protobuf:"fixed64,2,opt,name=reject_percent,json=rejectPercent,proto3" json:"reject_percent,omitempty"` // the usage at which the node rejects async calls
+	Rejecting     bool                   `protobuf:"varint,3,opt,name=rejecting,proto3" json:"rejecting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskStatus) Reset() {
+	*x = DiskStatus{}
+	mi := &file_slimfaas_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskStatus) ProtoMessage() {}
+
+func (x *DiskStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
+func (*DiskStatus) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *DiskStatus) GetUsedPercent() float64 {
+	if x != nil {
+		return x.UsedPercent
+	}
+	return 0
+}
+
+func (x *DiskStatus) GetRejectPercent() float64 {
+	if x != nil {
+		return x.RejectPercent
+	}
+	return 0
+}
+
+func (x *DiskStatus) GetRejecting() bool {
+	if x != nil {
+		return x.Rejecting
+	}
+	return false
+}
+
+// AccessSettings holds the settings of an edge that decide what external callers may do.
+type AccessSettings struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	LoopbackOnly      bool                   `protobuf:"varint,1,opt,name=loopback_only,json=loopbackOnly,proto3" json:"loopback_only,omitempty"` // neither the public listener nor that for workers is reachable from another machine
+	HasApiKeys        bool                   `protobuf:"varint,2,opt,name=has_api_keys,json=hasApiKeys,proto3" json:"has_api_keys,omitempty"`
+	PublicData        bool                   `protobuf:"varint,3,opt,name=public_data,json=publicData,proto3" json:"public_data,omitempty"`
+	OpenWorkers       bool                   `protobuf:"varint,4,opt,name=open_workers,json=openWorkers,proto3" json:"open_workers,omitempty"`
+	HasTrustedProxies bool                   `protobuf:"varint,5,opt,name=has_trusted_proxies,json=hasTrustedProxies,proto3" json:"has_trusted_proxies,omitempty"`
+	UntrustedProxy    string                 `protobuf:"bytes,6,opt,name=untrusted_proxy,json=untrustedProxy,proto3" json:"untrusted_proxy,omitempty"` // the first untrusted address that sent a forwarding header, if any
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *AccessSettings) Reset() {
+	*x = AccessSettings{}
+	mi := &file_slimfaas_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessSettings) ProtoMessage() {}
+
+func (x *AccessSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
+func (*AccessSettings) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *AccessSettings) GetLoopbackOnly() bool {
+	if x != nil {
+		return x.LoopbackOnly
+	}
+	return false
+}
+
+func (x *AccessSettings) GetHasApiKeys() bool {
+	if x != nil {
+		return x.HasApiKeys
+	}
+	return false
+}
+
+func (x *AccessSettings) GetPublicData() bool {
+	if x != nil {
+		return x.PublicData
+	}
+	return false
+}
+
+func (x *AccessSettings) GetOpenWorkers() bool {
+	if x != nil {
+		return x.OpenWorkers
+	}
+	return false
+}
+
+func (x *AccessSettings) GetHasTrustedProxies() bool {
+	if x != nil {
+		return x.HasTrustedProxies
+	}
+	return false
+}
+
+func (x *AccessSettings) GetUntrustedProxy() string {
+	if x != nil {
+		return x.UntrustedProxy
+	}
+	return ""
+}
+
+// ConfigWarnings lists the parts of functions' and jobs' annotations that are ignored, such as misspelt keys.
+type ConfigWarnings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []*ConfigWarning       `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Omitted       uint32                 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"` // how many more did not fit into a message
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfigWarnings) Reset() {
+	*x = ConfigWarnings{}
+	mi := &file_slimfaas_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfigWarnings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfigWarnings) ProtoMessage() {}
+
+func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
+func (*ConfigWarnings) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ConfigWarnings) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+type ConfigWarning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
+	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfigWarning) Reset() {
+	*x = ConfigWarning{}
+	mi := &file_slimfaas_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfigWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfigWarning) ProtoMessage() {}
+
+func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
+func (*ConfigWarning) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *ConfigWarning) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *ConfigWarning) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *ConfigWarning) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// MissingPermission is a permission that Kubernetes denied the scaler when it last needed it.
+type MissingPermission struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Resource      string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"` // empty: all namespaces
+	Impact        string                 `protobuf:"bytes,3,opt,name=impact,proto3" json:"impact,omitempty"`
+	Rule          string                 `protobuf:"bytes,4,opt,name=rule,proto3" json:"rule,omitempty"` // the RBAC rule that grants it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingPermission) Reset() {
+	*x = MissingPermission{}
+	mi := &file_slimfaas_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingPermission) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingPermission) ProtoMessage() {}
+
+func (x *MissingPermission) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
+func (*MissingPermission) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *MissingPermission) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *MissingPermission) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *MissingPermission) GetImpact() string {
+	if x != nil {
+		return x.Impact
+	}
+	return ""
+}
+
+func (x *MissingPermission) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5029,7 +5541,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5553,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5566,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Member) GetName() string {
@@ -5114,7 +5626,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5126,7 +5638,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5139,7 +5651,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 type NodeResponse struct {
@@ -5158,7 +5670,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5170,7 +5682,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5183,7 +5695,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -5252,7 +5764,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5776,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5789,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -5304,7 +5816,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5316,7 +5828,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5329,7 +5841,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -5357,7 +5869,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5369,7 +5881,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5382,7 +5894,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -5416,7 +5928,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5940,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5953,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -5467,7 +5979,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5479,7 +5991,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5492,7 +6004,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -5510,7 +6022,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5522,7 +6034,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5535,7 +6047,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 type BackupRequest struct {
@@ -5546,7 +6058,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +6070,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +6083,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 type BackupResponse struct {
@@ -5588,7 +6100,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5600,7 +6112,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5613,7 +6125,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -5687,7 +6199,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +6211,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +6224,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -5773,7 +6285,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +6297,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +6310,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -5819,7 +6331,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +6343,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +6356,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -5906,7 +6418,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5918,7 +6430,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5931,7 +6443,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -6104,7 +6616,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6116,7 +6628,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6129,7 +6641,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Replica) GetName() string {
@@ -6220,7 +6732,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +6744,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +6757,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -6275,7 +6787,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6799,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6812,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -6357,7 +6869,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +6881,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +6894,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -6450,7 +6962,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6974,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6987,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -6496,7 +7008,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6508,7 +7020,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6521,7 +7033,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -6556,7 +7068,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +7080,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +7093,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -6611,7 +7123,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6623,7 +7135,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6636,7 +7148,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -6673,7 +7185,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +7197,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +7210,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -6741,7 +7253,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6753,7 +7265,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6766,7 +7278,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -6863,7 +7375,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6875,7 +7387,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6888,7 +7400,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -7039,7 +7551,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7051,7 +7563,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7064,7 +7576,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -7119,7 +7631,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +7643,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +7656,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -7171,7 +7683,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7183,7 +7695,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7196,7 +7708,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -7225,7 +7737,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7237,7 +7749,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7250,7 +7762,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -7325,17 +7837,20 @@ func (x *Attempt) GetError() string {
 
 // AttemptsAsk asks edges for their recent attempts of one call, or of the calls and events of one function.
 type AttemptsAsk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Edge          string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"` // the requesting edge, which need not reply
-	Call          []byte                 `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
-	Function      string                 `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Edge     string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"` // the requesting edge, which need not reply
+	Call     []byte                 `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	Function string                 `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
+	// with_status asks for the edge's status instead. It shares this subject because the bus of an older queue node
+	// permits no new ones.
+	WithStatus    bool `protobuf:"varint,4,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7347,7 +7862,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7360,7 +7875,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -7384,16 +7899,24 @@ func (x *AttemptsAsk) GetFunction() string {
 	return ""
 }
 
+func (x *AttemptsAsk) GetWithStatus() bool {
+	if x != nil {
+		return x.WithStatus
+	}
+	return false
+}
+
 type Attempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempts      []*Attempt             `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
+	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"` // only with with_status; an older edge omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7405,7 +7928,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7418,12 +7941,19 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
 	if x != nil {
 		return x.Attempts
+	}
+	return nil
+}
+
+func (x *Attempts) GetStatus() *ProcessStatus {
+	if x != nil {
+		return x.Status
 	}
 	return nil
 }
@@ -7438,7 +7968,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7450,7 +7980,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7463,7 +7993,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -7491,7 +8021,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +8033,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +8046,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -7562,7 +8092,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7574,7 +8104,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7587,7 +8117,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -7681,7 +8211,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7693,7 +8223,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7706,7 +8236,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -7765,7 +8295,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7777,7 +8307,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7790,7 +8320,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -7887,7 +8417,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7899,7 +8429,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7912,7 +8442,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -7933,7 +8463,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8475,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8488,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -7975,13 +8505,14 @@ type ExplainRequest struct {
 	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // lists the stored metrics
 	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                          // replaces the function's replicas first
 	CheckPause    bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // checks whether the function can be paused; if not, problem has the reason
+	WithStatus    bool                   `protobuf:"varint,11,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // asks every scaler, leading or not, for its status instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7993,7 +8524,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8006,7 +8537,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -8044,6 +8575,13 @@ func (x *ExplainRequest) GetCheckPause() bool {
 	return false
 }
 
+func (x *ExplainRequest) GetWithStatus() bool {
+	if x != nil {
+		return x.WithStatus
+	}
+	return false
+}
+
 // MetricsQuery is a PromQL query over the samples that the leading scaler has collected for triggers. Without a
 // function, it covers all functions.
 type MetricsQuery struct {
@@ -8057,7 +8595,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8607,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8620,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -8115,13 +8653,14 @@ type ExplainResponse struct {
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // why a query has no value, or a function cannot be restarted
 	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun; an older scaler cannot restart, and only explains
 	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // the scaler that handled check_pause; an older scaler omits it
+	Status        *ProcessStatus         `protobuf:"bytes,11,opt,name=status,proto3" json:"status,omitempty"`       // only with with_status; an older scaler omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +8672,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +8685,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -8184,6 +8723,13 @@ func (x *ExplainResponse) GetScaler() string {
 	return ""
 }
 
+func (x *ExplainResponse) GetStatus() *ProcessStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
 // EdgeHello announces to the other edges, every second, that this edge accepts shares of events. leaving withdraws
 // that.
 type EdgeHello struct {
@@ -8197,7 +8743,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8755,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8768,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -8263,7 +8809,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8275,7 +8821,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8834,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -8348,7 +8894,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8360,7 +8906,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8373,7 +8919,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -8432,7 +8978,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8444,7 +8990,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8457,7 +9003,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -8495,7 +9041,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8507,7 +9053,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8520,7 +9066,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -8888,8 +9434,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\breplicas\x18\x02 \x01(\x05R\breplicas\x12\"\n" +
 	"\runtil_unix_ms\x18\x03 \x01(\x03R\vuntilUnixMs\"2\n" +
 	"\rDemandRequest\x12!\n" +
-	"\fwith_trouble\x18\x01 \x01(\bR\vwithTrouble\"\x10\n" +
-	"\x0eClusterRequest\"\x8b\x02\n" +
+	"\fwith_trouble\x18\x01 \x01(\bR\vwithTrouble\"1\n" +
+	"\x0eClusterRequest\x12\x1f\n" +
+	"\vwith_status\x18\x01 \x01(\bR\n" +
+	"withStatus\"\xbf\x02\n" +
 	"\x0fClusterResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1d\n" +
@@ -8899,7 +9447,48 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12!\n" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
-	"\finstallation\x18\b \x01(\tR\finstallation\"\xde\x01\n" +
+	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xb7\x03\n" +
+	"\rProcessStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
+	"\vnow_unix_ms\x18\x03 \x01(\x03R\tnowUnixMs\x12B\n" +
+	"\fcertificates\x18\x04 \x03(\v2\x1e.slimfaas.v1.CertificateStatusR\fcertificates\x12+\n" +
+	"\x04disk\x18\x05 \x01(\v2\x17.slimfaas.v1.DiskStatusR\x04disk\x123\n" +
+	"\x06access\x18\x06 \x01(\v2\x1b.slimfaas.v1.AccessSettingsR\x06access\x12D\n" +
+	"\x0fconfig_warnings\x18\a \x01(\v2\x1b.slimfaas.v1.ConfigWarningsR\x0econfigWarnings\x12O\n" +
+	"\x13missing_permissions\x18\b \x03(\v2\x1e.slimfaas.v1.MissingPermissionR\x12missingPermissions\x12\x1b\n" +
+	"\tuses_rbac\x18\t \x01(\bR\busesRbac\"}\n" +
+	"\x11CertificateStatus\x12\x10\n" +
+	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
+	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
+	"\x11not_after_unix_ms\x18\x03 \x01(\x03R\x0enotAfterUnixMs\"t\n" +
+	"\n" +
+	"DiskStatus\x12!\n" +
+	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
+	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
+	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xf4\x01\n" +
+	"\x0eAccessSettings\x12#\n" +
+	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
+	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
+	"hasApiKeys\x12\x1f\n" +
+	"\vpublic_data\x18\x03 \x01(\bR\n" +
+	"publicData\x12!\n" +
+	"\fopen_workers\x18\x04 \x01(\bR\vopenWorkers\x12.\n" +
+	"\x13has_trusted_proxies\x18\x05 \x01(\bR\x11hasTrustedProxies\x12'\n" +
+	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\"b\n" +
+	"\x0eConfigWarnings\x126\n" +
+	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"Q\n" +
+	"\rConfigWarning\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x10\n" +
+	"\x03job\x18\x02 \x01(\tR\x03job\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"y\n" +
+	"\x11MissingPermission\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
+	"\x06impact\x18\x03 \x01(\tR\x06impact\x12\x12\n" +
+	"\x04rule\x18\x04 \x01(\tR\x04rule\"\xde\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -9091,13 +9680,16 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\atook_ms\x18\b \x01(\x04R\x06tookMs\x12\x16\n" +
 	"\x06status\x18\t \x01(\rR\x06status\x12\x14\n" +
 	"\x05error\x18\n" +
-	" \x01(\tR\x05error\"Q\n" +
+	" \x01(\tR\x05error\"r\n" +
 	"\vAttemptsAsk\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x12\n" +
 	"\x04call\x18\x02 \x01(\fR\x04call\x12\x1a\n" +
-	"\bfunction\x18\x03 \x01(\tR\bfunction\"<\n" +
+	"\bfunction\x18\x03 \x01(\tR\bfunction\x12\x1f\n" +
+	"\vwith_status\x18\x04 \x01(\bR\n" +
+	"withStatus\"p\n" +
 	"\bAttempts\x120\n" +
-	"\battempts\x18\x01 \x03(\v2\x14.slimfaas.v1.AttemptR\battempts\":\n" +
+	"\battempts\x18\x01 \x03(\v2\x14.slimfaas.v1.AttemptR\battempts\x122\n" +
+	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
 	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"k\n" +
@@ -9144,7 +9736,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
-	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xb2\x01\n" +
+	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xd3\x01\n" +
 	"\x0eExplainRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.slimfaas.v1.MetricsQueryR\x05query\x12\x18\n" +
@@ -9152,19 +9744,22 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\arestart\x18\x04 \x01(\bR\arestart\x12\x1f\n" +
 	"\vcheck_pause\x18\n" +
 	" \x01(\bR\n" +
-	"checkPause\"}\n" +
+	"checkPause\x12\x1f\n" +
+	"\vwith_status\x18\v \x01(\bR\n" +
+	"withStatus\"}\n" +
 	"\fMetricsQuery\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12+\n" +
 	"\x0fat_unix_seconds\x18\x03 \x01(\x03H\x00R\ratUnixSeconds\x88\x01\x01B\x12\n" +
-	"\x10_at_unix_seconds\"\x8b\x01\n" +
+	"\x10_at_unix_seconds\"\xbf\x01\n" +
 	"\x0fExplainResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04json\x18\x02 \x01(\fR\x04json\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1c\n" +
 	"\trestarted\x18\x04 \x01(\bR\trestarted\x12\x16\n" +
 	"\x06scaler\x18\n" +
-	" \x01(\tR\x06scaler\"[\n" +
+	" \x01(\tR\x06scaler\x122\n" +
+	"\x06status\x18\v \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"[\n" +
 	"\tEdgeHello\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
@@ -9298,7 +9893,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -9373,59 +9968,66 @@ var file_slimfaas_proto_goTypes = []any{
 	(*DemandRequest)(nil),        // 70: slimfaas.v1.DemandRequest
 	(*ClusterRequest)(nil),       // 71: slimfaas.v1.ClusterRequest
 	(*ClusterResponse)(nil),      // 72: slimfaas.v1.ClusterResponse
-	(*Member)(nil),               // 73: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 74: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 75: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 76: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 77: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 78: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 79: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 80: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 81: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 82: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 83: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 84: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 85: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 86: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 87: slimfaas.v1.FunctionRecord
-	(*Replica)(nil),              // 88: slimfaas.v1.Replica
-	(*WorkerPlace)(nil),          // 89: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 90: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 91: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 92: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 93: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 94: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 95: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 96: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 97: slimfaas.v1.LoadReport
-	(*FunctionLoad)(nil),         // 98: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 99: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 100: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 101: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 102: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 103: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 104: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 105: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 106: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 107: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 108: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 109: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 110: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 111: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 112: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 113: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 114: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 115: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 116: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 117: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 118: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 119: slimfaas.v1.EventResult
-	nil,                          // 120: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 121: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 122: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 123: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 124: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 125: slimfaas.v1.ReadFileRequest
+	(*ProcessStatus)(nil),        // 73: slimfaas.v1.ProcessStatus
+	(*CertificateStatus)(nil),    // 74: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 75: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 76: slimfaas.v1.AccessSettings
+	(*ConfigWarnings)(nil),       // 77: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 78: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 79: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 80: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 81: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 82: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 83: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 84: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 85: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 86: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 87: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 88: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 89: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 90: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 91: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 92: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 93: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 94: slimfaas.v1.FunctionRecord
+	(*Replica)(nil),              // 95: slimfaas.v1.Replica
+	(*WorkerPlace)(nil),          // 96: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 97: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 98: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 99: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 100: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 101: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 102: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 103: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 104: slimfaas.v1.LoadReport
+	(*FunctionLoad)(nil),         // 105: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 106: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 107: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 108: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 109: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 110: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 111: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 112: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 113: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 114: slimfaas.v1.DemandReport
+	(*LateSchedule)(nil),         // 115: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 116: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 117: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 118: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 119: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 120: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 121: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 122: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 123: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 124: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 125: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 126: slimfaas.v1.EventResult
+	nil,                          // 127: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 128: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 129: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 130: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 131: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 132: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -9442,10 +10044,10 @@ var file_slimfaas_proto_depIdxs = []int32{
 	26,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	121, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	128, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
 	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	36,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	122, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	129, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -9489,94 +10091,103 @@ var file_slimfaas_proto_depIdxs = []int32{
 	68,  // 58: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	69,  // 59: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
 	3,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	73,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	72,  // 62: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	73,  // 63: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	84,  // 64: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	85,  // 65: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	86,  // 66: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	88,  // 67: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 68: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	7,   // 69: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	90,  // 70: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	90,  // 71: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	89,  // 72: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 73: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	120, // 74: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	86,  // 75: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	86,  // 76: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	91,  // 77: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	87,  // 78: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	88,  // 79: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	87,  // 80: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	86,  // 81: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	98,  // 82: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	106, // 83: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	105, // 84: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	105, // 85: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	100, // 86: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	99,  // 87: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	102, // 88: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	86,  // 89: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	109, // 90: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	73,  // 91: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	108, // 92: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	123, // 93: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	113, // 94: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	124, // 95: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	117, // 96: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	119, // 97: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 98: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 99: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 100: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 101: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 102: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 103: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 104: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 105: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 106: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 107: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 108: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 109: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 110: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 111: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	121, // 112: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	125, // 113: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	92,  // 114: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	74,  // 115: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	76,  // 116: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	77,  // 117: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	78,  // 118: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	80,  // 119: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	82,  // 120: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 121: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 122: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 123: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 124: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 125: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 126: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 127: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 128: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 129: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 130: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 131: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	107, // 132: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 133: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 134: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	122, // 135: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 136: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	93,  // 137: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	75,  // 138: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	79,  // 139: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	79,  // 140: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	79,  // 141: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	81,  // 142: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	83,  // 143: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	121, // [121:144] is the sub-list for method output_type
-	98,  // [98:121] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	80,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	73,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	74,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	75,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	76,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	77,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	79,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	78,  // 68: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	72,  // 69: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	80,  // 70: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	91,  // 71: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	92,  // 72: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	93,  // 73: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	95,  // 74: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	6,   // 75: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	7,   // 76: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	97,  // 77: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	97,  // 78: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	96,  // 79: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 80: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	127, // 81: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	93,  // 82: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	93,  // 83: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	98,  // 84: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	94,  // 85: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	95,  // 86: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	94,  // 87: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	93,  // 88: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	105, // 89: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	113, // 90: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	112, // 91: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	112, // 92: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	107, // 93: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	106, // 94: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	109, // 95: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	73,  // 96: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	93,  // 97: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	116, // 98: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 99: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	115, // 100: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	130, // 101: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	120, // 102: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	73,  // 103: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	131, // 104: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	124, // 105: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	126, // 106: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 107: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 108: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 109: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 110: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 111: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 112: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 113: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 114: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 115: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 116: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 117: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 118: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 119: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 120: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	128, // 121: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	132, // 122: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	99,  // 123: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 124: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	83,  // 125: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	84,  // 126: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	85,  // 127: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	87,  // 128: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	89,  // 129: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 130: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 131: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 132: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 133: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 134: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 135: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 136: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 137: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 138: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 139: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 140: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	114, // 141: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 142: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 143: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	129, // 144: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 145: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	100, // 146: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 147: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	86,  // 148: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 149: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 150: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 151: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	90,  // 152: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	130, // [130:153] is the sub-list for method output_type
+	107, // [107:130] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -9618,19 +10229,19 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[74].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[81].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[104].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[111].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   112,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
