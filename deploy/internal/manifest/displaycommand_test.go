@@ -22,7 +22,7 @@ func TestDisplayCommandHidesSecrets(t *testing.T) {
 		`app postgres://me:hunter2@db/x?sig=abc`:    `app postgres://***@db/x?sig=***`,
 	} {
 		m, err := manifest.ReadText(filepath.Join(t.TempDir(), "slimfaas.local.yaml"),
-			"functions:\n  shop:\n    command: "+command+"\n", manifest.NewVariables([]string{"DB=hunter2"}))
+			[]byte("functions:\n  shop:\n    command: "+command+"\n"), manifest.NewVariables([]string{"DB=hunter2"}))
 		if err != nil {
 			t.Fatalf("%s: %v", command, err)
 		}

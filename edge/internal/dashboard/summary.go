@@ -2,12 +2,13 @@ package dashboard
 
 import "time"
 
-// FunctionSummary holds the facts about a function that `slimfaas ls` shows and that need data from the queue
-// or the other edges.
+// FunctionSummary holds the facts about a function that `slimfaas ls` shows in addition to its status.
 type FunctionSummary struct {
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, or 0 if that is unknown.
 	SleepsAtUnixMs int64  `json:"SleepsAt,omitempty"`
 	DeadLetters    uint64 `json:"DeadLetters,omitempty"`
+	// Warning is the first warning about the function's annotations.
+	Warning string `json:"Warning,omitempty"`
 }
 
 // summarize returns the summaries that are not empty, by function name. Unlike the dashboard, it predicts the
@@ -16,8 +17,8 @@ func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]Func
 	summaries, isIdle := map[string]FunctionSummary{}, map[string]bool{}
 	for i := range rows {
 		row := &rows[i]
-		if row.DeadLetters > 0 {
-			summaries[row.Name] = FunctionSummary{DeadLetters: row.DeadLetters}
+		if row.DeadLetters > 0 || row.Warning != "" {
+			summaries[row.Name] = FunctionSummary{DeadLetters: row.DeadLetters, Warning: row.Warning}
 		}
 		if row.State == Ready && row.IsIdle && row.QueuedCalls == 0 {
 			isIdle[row.Name] = true
