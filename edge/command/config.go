@@ -29,7 +29,7 @@ type config struct {
 }
 
 type identityConfig struct {
-	Name string `env:"NAME" doc:"Unique name of this edge, and of its session in the queue. Empty: the host name."`
+	Name string `env:"NAME" doc:"Unique name of this edge, also used for its session with the queue. Defaults to the host name."`
 }
 
 // appOptions converts the settings to app.Options, and adds what is read from the machine: its host name, its
@@ -57,7 +57,7 @@ func (c *config) appOptions() (app.Options, error) {
 	for _, value := range c.Access.OwnHosts {
 		host, ok := function.ParseOwnHost(value)
 		if !ok {
-			return options, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com",
+			return options, fmt.Errorf("reading %sOWN_HOSTS: %q: expected host names, such as edge.example.com",
 				envPrefix, value)
 		}
 		ownHosts = append(ownHosts, host)

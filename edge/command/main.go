@@ -13,20 +13,19 @@ import (
 
 const usage = `usage: edge [command]
 
-  (none)      run; configured by environment variables, see docs/configuration.md
-  ls          list the functions, their state and why
-  …           so do top, explain, wake, wake-all, pause, resume, scale, call, publish, calls,
-              dead-letters, run, jobs and cluster
-              ask an edge; each has --help
-  pre-uninstall
-              wake-all for an uninstall hook: needs only the queue, and always exits with 0
-  health      ask the /ready of the edge on this machine; exit code 0 when it is
-  config-doc  print the table of settings for docs/configuration.md
-  version     print the version
+Without a command, runs the edge. It is configured with environment variables (docs/configuration.md).
 
-The commands that ask are those of ` + "`slimfaas`" +
-	`. They ask the edge at SLIMFAAS_URL; without it the one on this machine, as its operator. A key
-is taken from SLIMFAAS_API_KEY.
+Commands:
+  health         check that the edge on this machine is ready; exits with 0 if it is
+  pre-uninstall  wake all functions from an uninstall hook; needs only the queue and always exits with 0
+  config-doc     print the settings reference
+  version        print the version
+
+Client commands, which work as in slimfaas (each has --help):
+  ls, top, explain, wake, wake-all, pause, resume, scale, call, publish, calls, dead-letters, run, jobs, cluster
+
+Client commands connect to SLIMFAAS_URL, or by default to the edge on this machine as an operator.
+They read an API key from SLIMFAAS_API_KEY.
 `
 
 var edgeProgram = program.Program[config]{

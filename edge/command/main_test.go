@@ -95,7 +95,7 @@ func TestInvalidConfigurationIsReported(t *testing.T) {
 		}, []string{"EDGE_OWN_HOSTS", "edge.example.com/faas"}},
 		"TLS URLs without certificates": {[]string{
 			"EDGE_QUEUE_API=https://127.0.0.1:3263", "EDGE_BUS_URLS=tls://127.0.0.1:4222",
-		}, []string{"https://127.0.0.1:3263 asks for TLS", "tls://127.0.0.1:4222 asks for TLS"}},
+		}, []string{"https://127.0.0.1:3263 requires TLS", "tls://127.0.0.1:4222 requires TLS"}},
 		"remote queue without TLS": {[]string{
 			"EDGE_QUEUE_API=http://queue-0:3263", "EDGE_BUS_URLS=nats://10.0.0.1:4222",
 		}, []string{"queue-0:3263", "10.0.0.1:4222", "EDGE_INSECURE"}},
@@ -143,7 +143,7 @@ func TestInternalCIDRsWithoutOperatorsLogsWarning(t *testing.T) {
 			"EDGE_BUS_URLS=nats://127.0.0.1:1",
 			"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_INTERNAL_ADDRESS=127.0.0.1:0", "EDGE_ADMIN_ADDRESS=127.0.0.1:0")
 		edgeProgram.Do(ctx, nil, program.Terminal{Environ: fullEnviron, Out: &out, Err: &err})
-		if got := strings.Contains(err.String(), "EDGE_OPERATOR_CIDRS names the networks of operators"); got != wantWarning {
+		if got := strings.Contains(err.String(), "no longer makes them operators"); got != wantWarning {
 			t.Errorf("%s: warned is %v:\n%s", environ, got, err.String())
 		}
 	}

@@ -24,7 +24,7 @@ func parseOperatorNetworks(items []string) (networks []netip.Prefix, err error) 
 			}
 			gateway, err := defaultGateway(string(routeTable))
 			if err != nil {
-				return nil, fmt.Errorf("EDGE_OPERATOR_CIDRS names the default gateway: %w", err)
+				return nil, fmt.Errorf("resolving the gateway keyword in EDGE_OPERATOR_CIDRS: %w", err)
 			}
 			networks = append(networks, netip.PrefixFrom(gateway, gateway.BitLen()))
 			continue
@@ -35,7 +35,8 @@ func parseOperatorNetworks(items []string) (networks []netip.Prefix, err error) 
 		}
 		if err != nil {
 			return nil, fmt.Errorf(
-				"EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayKeyword)
+				"EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the keyword %s",
+				item, gatewayKeyword)
 		}
 		networks = append(networks, network)
 	}

@@ -25,8 +25,8 @@ import (
 
 const preUninstallUsage = `usage: edge pre-uninstall [--timeout 90s]
 
-Does what wake-all does, for an uninstall hook. It needs no running edge and no API key: it reaches the queue with
-EDGE_QUEUE_API and EDGE_SECRETS_DIR. It reports what went wrong, but always exits with 0.
+Wakes all functions, like wake-all, from an uninstall hook. It needs no running edge and no API key, because it
+connects to the queue with EDGE_QUEUE_API and EDGE_SECRETS_DIR. It reports errors, but always exits with 0.
 `
 
 // preUninstall implements the command "edge pre-uninstall", which wakes all functions so that none is left at
@@ -46,7 +46,8 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 	}
 	err = wakeAllThroughQueue(ctx, *timeout, terminal)
 	if err != nil {
-		fmt.Fprintf(terminal.Err, "%v\nThe uninstall goes on. Scale workloads that remain at 0 replicas yourself.\n", err)
+		fmt.Fprintf(terminal.Err,
+			"%v\nContinuing with the uninstall. Scale up any workloads that remain at 0 replicas manually.\n", err)
 	}
 	return nil
 }
@@ -81,7 +82,7 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 	_, _ = settings.Load(envPrefix, &cfg, terminal.Environ) // the settings that only a running edge needs may be missing
 	links := cfg.Neighbor
 	if len(links.QueueAPIURLs) == 0 {
-		return nil, fmt.Errorf("%sQUEUE_API is empty: set it as for the edges", envPrefix)
+		return nil, fmt.Errorf("%sQUEUE_API is not set: use the same value as on the edges", envPrefix)
 	}
 	log := slog.New(slog.NewTextHandler(terminal.Err, &slog.HandlerOptions{Level: slog.LevelError}))
 	tlsFiles, err := tlsconf.Open(links.SecretsDir, log, "edge")

@@ -14,8 +14,7 @@ func internalCIDRsWarning(c app.Access) string {
 	if !hasRemoteNetwork || len(c.OperatorCIDRs) > 0 || c.OperatorKeysFile != "" {
 		return ""
 	}
-	return "EDGE_INTERNAL_CIDRS lets callers call private functions, and does not make them operators any more: " +
-		"/explain, /scale, /cluster, /dead-letters and the like are 404 for them. " +
-		"EDGE_OPERATOR_CIDRS names the networks of operators, who ask the internal listener; " +
-		"with it, or with EDGE_OPERATOR_KEYS_FILE, this warning ends"
+	return "EDGE_INTERNAL_CIDRS lets callers call private functions, but no longer makes them operators: they get 404 " +
+		"from /explain, /scale, /cluster, /dead-letters and the other operator routes. To grant operator access on the " +
+		"internal listener and silence this warning, set EDGE_OPERATOR_CIDRS or EDGE_OPERATOR_KEYS_FILE"
 }

@@ -19,7 +19,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("call library /hello/you", 0, "Hello you")
 	cli.Run("explain library", 0, "library is awake: ")
 	cli.Run("scale library 2 --for 5s", 0, "library gets 2 replicas for 5s")
-	cli.Run("scale library 1000000", 1, "is possible for library")
+	cli.Run("scale library 1000000", 1, "but must be from 0 (ReplicasMin) to")
 	cli.Run("publish nothing", 1, "nobody subscribes")
 
 	callID := cli.Run("call library /hello/later --async", 0, "")

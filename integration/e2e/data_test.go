@@ -95,7 +95,7 @@ func testDotNetTourScript(data harness.DataClient) {
 	otherEdge.ExpectList("GET files?prefix="+fileID, fileID+"=later")
 	for _, path := range []string{"sets/" + setID, "hashsets/" + hashsetID, "files/" + fileID} {
 		data.Expect("DELETE "+path, "", 204, "")
-		otherEdge.Expect("GET "+path, "", 404, "Nothing has this id")
+		otherEdge.Expect("GET "+path, "", 404, "This ID does not exist")
 		data.Expect("DELETE "+path, "", 204, "")
 	}
 }
@@ -228,7 +228,7 @@ func testInvalidDataRequests(data harness.DataClient) {
 func testConditionalRequests(data harness.DataClient) {
 	for _, collection := range []string{"sets", "hashsets", "files"} {
 		write, path := "POST "+collection+"?id=guarded", collection+"/guarded"
-		data.Expect(write, "no", 412, "nothing has this id", "If-Match: *")
+		data.Expect(write, "no", 412, "this ID does not exist", "If-Match: *")
 		firstETag := data.Expect(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
 		if got := data.Expect(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != firstETag {
 			data.T.Errorf("%s: the 412 has the ETag %q, want %s", collection, got.Header.Get("ETag"), firstETag)
@@ -258,9 +258,9 @@ func testDataIdempotencyKeys(data harness.DataClient) {
 			"Idempotency-Key: k"); repeated.ETag() != first.ETag() {
 			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), repeated.ETag())
 		}
-		data.Expect(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
+		data.Expect(request+"?ttl=5000", body, 422, "a different write", "Idempotency-Key: k")
 	}
-	data.Expect("POST files", strings.Repeat("g", 300<<10), 422, "another write", "Idempotency-Key: k")
+	data.Expect("POST files", strings.Repeat("g", 300<<10), 422, "a different write", "Idempotency-Key: k")
 	data.Expect("GET sets/once", "", 200, "1")
 	for range 2 { // a retry after a lost response must still get the lock
 		data.Expect("POST sets/once-lock", "me", 200, harness.AnyBody, "Idempotency-Key: k", "If-None-Match: *")

@@ -129,7 +129,7 @@ func TestJobs(t *testing.T) {
 		{"/job/test%20func", "application/json", `{}`, 400, "3 to 30"},
 		{"/job/test@func", "application/json", `{}`, 400, "3 to 30"},
 		{"/job/..%2Fx", "application/json", `{}`, 400, "3 to 30"},
-		{"/job/unknown", "application/json", `{}`, 404, "there is no job unknown"},
+		{"/job/unknown", "application/json", `{}`, 404, "job unknown not found"},
 		{"/job/hello", "text/plain", `{}`, 415, "application/json"},
 		{"/job/hello", "application/json", `null`, 400, "null"},
 		{"/job/hello", "application/json", `{"Args":"42"}`, 400, "Args"},
@@ -149,7 +149,7 @@ func TestJobs(t *testing.T) {
 	// A cross-site browser request counts as external, so it cannot see the private job.
 	crossSiteHeader := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
 	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSiteHeader, []byte(`{}`)); err != nil ||
-		status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
+		status != http.StatusNotFound || !strings.Contains(string(respBody), "job endless not found") {
 		t.Errorf("a private job from an external address: %d %s %v", status, respBody, err)
 	}
 	if _, statusAfter, _ := c.Get(0, "/jobs/status"); string(statusAfter) != string(statusBefore) {

@@ -205,7 +205,7 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 					(rawResponse[9] == '4' || bytes.Contains(rawResponse, []byte("urn:slimfaas:"))) &&
 					// A 502 or an unreadable body means that the request had already been forwarded.
 					!bytes.HasPrefix(rawResponse[9:], []byte("502")) &&
-					!bytes.Contains(rawResponse, []byte("The body cannot be read")):
+					!bytes.Contains(rawResponse, []byte("Invalid request body")):
 					rejectionsByID.Store(testCase.id, fmt.Sprintf("%q was answered %q", testCase.request, rawResponse))
 					rejectedCount.Add(1)
 				}

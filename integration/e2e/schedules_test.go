@@ -111,7 +111,7 @@ func TestSchedules(t *testing.T) {
 		wantBody   string
 	}{
 		{"/job-schedules/x", `{"Schedule":"* * * * *"}`, 400, "3 to 30"},
-		{"/job-schedules/unknown", `{"Schedule":"* * * * *"}`, 404, "there is no job unknown"},
+		{"/job-schedules/unknown", `{"Schedule":"* * * * *"}`, 404, "job unknown not found"},
 		{"/job-schedules/hello", ``, 400, "JSON"},
 		{"/job-schedules/hello", `null`, 400, "null"},
 		{"/job-schedules/hello", `[]`, 400, "0 schedules"},
@@ -149,7 +149,7 @@ func TestSchedules(t *testing.T) {
 		wantBody           string
 	}{
 		{"GET", "/job-schedules/private", "", 404, ""},
-		{"POST", "/job-schedules/private", `{"Schedule":"* * * * *"}`, 404, "there is no job private"},
+		{"POST", "/job-schedules/private", `{"Schedule":"* * * * *"}`, 404, "job private not found"},
 		{"GET", "/job-schedules/hello", "", 200, "[]"},
 		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *","Environments":[{"Name":"LD_PRELOAD","Value":"x"}]}`,
 			400, "Environments[0].Name"},

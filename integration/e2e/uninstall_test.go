@@ -17,7 +17,7 @@ func TestUninstallHookNeverFails(t *testing.T) {
 		"no queue":    {"EDGE_QUEUE_API=" + brokenQueue(t)},
 	} {
 		out, err := harness.RunEdgeCommand(t, env, "pre-uninstall", "--timeout", "300ms")
-		if err != nil || !strings.Contains(out, "The uninstall goes on") {
+		if err != nil || !strings.Contains(out, "Continuing with the uninstall") {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}

@@ -38,7 +38,7 @@ func testRejectedRegistrations(w harness.WorkerCluster) {
 		" ":                    "Invalid register payload: functionName is required.",
 		"Deployed":             "Function 'Deployed' is already declared as a Kubernetes deployment. WebSocket",
 		"deployed.integration": "is already declared as a Kubernetes deployment",
-		"my job":               "may have letters, digits",
+		"my job":               "at most 253 letters, digits",
 	} {
 		w.ExpectRejection(dialin.Config{URL: w.RoundRobinURLs(1), Name: name}, want)
 	}

@@ -38,7 +38,7 @@ func TestDataWritesReportFullDisk(t *testing.T) {
 			fillerSize += bytesToFill
 			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, fillerSize))
 		}
-		if got := data.Do("DELETE sets/other", ""); !strings.Contains(got.Body, "the disk of the queue node queue-0 is") {
+		if got := data.Do("DELETE sets/other", ""); !strings.Contains(got.Body, "the disk of queue node queue-0 is") {
 			return fmt.Errorf("%w: %v", harness.ErrConditionNotMet, got)
 		}
 		return nil

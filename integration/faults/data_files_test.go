@@ -70,7 +70,7 @@ func testCurlUploadsAndResumes(data harness.DataClient) {
 }
 
 func testInvalidIDErrorsStateTheRule(data harness.DataClient) {
-	const rule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+	const rule = "An ID must consist of 1 to 200 letters, digits, dots, underscores and hyphens."
 	for _, request := range []string{"POST sets/user:1", "GET sets/user:1", "PUT files/user:1", "PUT files/%20"} {
 		if got := data.Expect(request, "", 400, `"Invalid id."`); got.Header.Get("SlimFaas-Detail") != rule {
 			data.T.Errorf("%s: %v", request, got.Header)
@@ -87,7 +87,7 @@ func testFilesKeepContentEncoding(data harness.DataClient) {
 		compressed := harness.Gzipped(content)
 		data.Expect("PUT files/packed", compressed, 200, "packed", textPlainHeader, "Content-Encoding: gzip")
 		data.ExpectEncoding("packed", compressed, "gzip")
-		data.Expect("GET files/packed", "", 416, "none of them", "Range: bytes=9999999-")
+		data.Expect("GET files/packed", "", 416, "outside the file", "Range: bytes=9999999-")
 		if _, err := exec.LookPath("curl"); err == nil {
 			url := data.Cluster.URL(data.Edge) + "/data/files/packed"
 			out, err := exec.CommandContext(data.T.Context(), "curl", "-fsS", "--compressed", url).Output()
@@ -101,7 +101,7 @@ func testFilesKeepContentEncoding(data harness.DataClient) {
 	data.ExpectEncoding("packed", "bytes", "gzip, br")
 	data.Expect("PUT files/packed", "bytes", 200, "packed", textPlainHeader, "Content-Encoding: identity")
 	data.ExpectEncoding("packed", "bytes", "")
-	data.Expect("PUT files/packed", "bytes", 400, "Content-Encoding is a list", `Content-Encoding: "gzip"`)
+	data.Expect("PUT files/packed", "bytes", 400, "Content-Encoding must be a list", `Content-Encoding: "gzip"`)
 }
 
 func testCounterOptions(data harness.DataClient) {
@@ -120,7 +120,7 @@ func testCounterOptions(data harness.DataClient) {
 
 	data.Expect("POST sets/window/incr?ttlMode=create", "", 400, "needs a counter and a ttl")
 	data.Expect("POST sets/window?ttl=1000&ttlMode=create", "1", 400, "needs a counter and a ttl")
-	data.Expect("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode is reset")
+	data.Expect("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode parameter must be reset")
 
 	if got := data.Expect("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"),
 		"Use incrby") {

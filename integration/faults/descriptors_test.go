@@ -64,7 +64,7 @@ func startWithFewDescriptors(t *testing.T, shopHandler http.HandlerFunc, env ...
 func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
 	harness.LimitedParallel(t)
 	for maxConnections, wantWarning := range map[string]string{
-		"10000": "the limit of open files is too low", "0": "out of file descriptors",
+		"10000": "the open file limit is too low", "0": "out of file descriptors",
 	} {
 		t.Run("EDGE_MAX_CONNECTIONS="+maxConnections, func(t *testing.T) {
 			c := startWithFewDescriptors(t, func(w http.ResponseWriter, _ *http.Request) {

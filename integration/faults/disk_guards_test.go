@@ -277,7 +277,7 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	mustRun(t, "fsfreeze", "-u", nodeDir(c, leader))
 	c.Eventually(20*time.Second, "the old leader follows", func() error {
 		if got := harness.QueueNodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
-			return fmt.Errorf("hanging for %g s", got)
+			return fmt.Errorf("stalled for %g s", got)
 		}
 		status, body, err := adminGet(c, leader, "/ready")
 		return harness.CheckStatus(status, http.StatusOK, body, err)

@@ -211,7 +211,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		}
 		c.Eventually(10*time.Second-time.Since(start), description+" is in use everywhere", func() error {
 			for process := range pidByProcess {
-				if got := strings.Count(c.Log(process), "new certificates are in use"); got < step {
+				if got := strings.Count(c.Log(process), "certificates reloaded"); got < step {
 					return fmt.Errorf("%s has loaded %d of %d rotations", process, got, step)
 				}
 			}

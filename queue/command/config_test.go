@@ -30,7 +30,7 @@ func TestParseMembers(t *testing.T) {
 		"a=x:1:2:port":                    "error: is not a port",
 		"a=x:1:2:70000":                   "error: is not a port",
 		"a=x:0:2:3":                       "error: is not a port",
-		"a=[::1:1:2:3":                    "error: is not closed",
+		"a=[::1:1:2:3":                    "error: missing ]",
 		"a=:1:2:3":                        "error: expected name=host",
 		"queue-0=a,queue-1=b,queue-2=c,,": "queue-0=a:3262:3263:6222,queue-1=b:3262:3263:6222,queue-2=c:3262:3263:6222",
 	} {
@@ -92,7 +92,7 @@ func TestSettingsHandleCommonInputVariants(t *testing.T) {
 	}
 	_, err := settings.Load(envPrefix, &Config{}, []string{"QUEUE_DISK_REFUSE_PERCENT=0.85"})
 	if err == nil || !strings.Contains(err.Error(), "QUEUE_DISK_REFUSE_PERCENT") ||
-		!strings.Contains(err.Error(), "85 and not 0.85") {
+		!strings.Contains(err.Error(), "85 rather than 0.85") {
 		t.Errorf("fraction given as a percentage: got %v, want an error with a hint", err)
 	}
 }

@@ -19,14 +19,14 @@ import (
 
 const usage = `queue: one node of the SlimFaas queue
 
-  queue             run the node; configuration comes from QUEUE_* variables (docs/configuration.md)
-  queue health      ask the node on this machine whether it is ready; exit status 0 or 1
-  queue rejoin ID   give up what is in this node's data directory and have the leader fill it at
-                    the next start; ID is the installation id of the cluster, and the node must not run
+  queue             run the node, configured with QUEUE_* environment variables (docs/configuration.md)
+  queue health      check that the node on this machine is ready; exits with 0 if it is, otherwise 1
+  queue rejoin ID   discard this node's data and copy it from the leader at the next start;
+                    ID is the cluster's installation ID, and the node must be stopped
   queue version     print the version
-  queue config-doc  print the documentation of the configuration
+  queue config-doc  print the settings reference
 
-operating a cluster (docs/operations/queue.md; each explains itself with --help):
+Cluster operations (docs/operations/queue.md; each has --help):
 
 `
 
@@ -67,7 +67,7 @@ func subcommands() map[string]func(context.Context, []string, program.Terminal) 
 func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
 		return program.UsageErrorf(
-			"usage: queue rejoin INSTALLATION-ID (GET /cluster on an edge shows it, and so does the node's refusal)")
+			"usage: queue rejoin INSTALLATION-ID (see GET /cluster on an edge, or the node's startup error)")
 	}
 	var c Config
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
@@ -80,7 +80,8 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if err := raftnode.PrepareRejoin(c.Node.DataDir, c.Node.Name, args[0]); err != nil {
 		return err
 	}
-	fmt.Fprintf(t.Out, "%s is given up; %s is filled by the leader when it starts\n", c.Node.DataDir, c.Node.Name)
+	fmt.Fprintf(t.Out,
+		"Discarded the data in %s. %s will copy the leader's data when it starts.\n", c.Node.DataDir, c.Node.Name)
 	return nil
 }
 

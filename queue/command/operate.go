@@ -72,7 +72,7 @@ func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) 
 	}
 	err := operate.Run(ctx, args, operateSettings, operate.Streams{In: t.In, Out: t.Out, Err: t.Err})
 	if errors.Is(err, context.Canceled) {
-		return errors.Join(err, errors.New("interrupted: the command can be repeated, it goes on where it was"))
+		return errors.Join(err, errors.New("interrupted: run the command again to resume"))
 	}
 	return err
 }

@@ -27,7 +27,7 @@ const (
 )
 
 // IDRule describes valid IDs to users.
-const IDRule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+const IDRule = "An ID must consist of 1 to 200 letters, digits, dots, underscores and hyphens."
 
 // HeaderDetail is the response header that explains an error whose body cannot change, because clients
 // compare it.
@@ -152,30 +152,31 @@ type ExpiringItem struct {
 // the same one, so that it cannot tell which IDs exist.
 func NotFound() problem.Problem {
 	return problem.FromCode(wire.Code_CODE_NOT_FOUND,
-		"Nothing has this id, or the data is not for this caller. Data is private unless EDGE_DATA_VISIBILITY is Public.")
+		"This ID does not exist, or the caller may not access data. Data is private unless EDGE_DATA_VISIBILITY is Public.")
 }
 
 // Unavailable returns the problem for a request that had no effect because the queue, which stores the data,
 // is unavailable. The title says SlimData, the name of the data store in SlimFaas for .NET.
 func Unavailable(reason string) problem.Problem {
-	p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: "+reason)
+	p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was changed: "+reason)
 	p.Title, p.Extra = "SlimData is unavailable", map[string]any{"outcome": "none"}
 	return p
 }
 
 // ReasonOutdatedQueue is the reason to pass to Unavailable if a queue node still runs a release that has no
 // /data routes.
-const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. " +
-	"Finish the upgrade of the queue nodes."
+const ReasonOutdatedQueue = "a queue node runs an older release that does not support data. Finish the upgrade of " +
+	"the queue nodes."
 
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
 // applied. The advice in it depends on whether the write had an Idempotency-Key header.
 func OutcomeUnknown(hasIdempotencyKey bool) problem.Problem {
-	advice := "Read the id, or send writes with an Idempotency-Key: such a write can be sent again."
+	advice := "Read the item to check. Writes with an Idempotency-Key are safe to retry."
 	if hasIdempotencyKey {
-		advice = "Send the write again with the same Idempotency-Key: the write counts once."
+		advice = "Retry with the same Idempotency-Key, and the write will be applied only once."
 	}
-	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The write was handed to the queue, and may be done. "+advice)
+	p := problem.FromCode(wire.Code_CODE_UNKNOWN,
+		"The queue did not confirm the write, so it may or may not have been applied. "+advice)
 	p.Title, p.Extra = "SlimData is unavailable", map[string]any{"outcome": "unknown"}
 	return p
 }
@@ -183,7 +184,7 @@ func OutcomeUnknown(hasIdempotencyKey bool) problem.Problem {
 // Busy returns the problem for a request that had no effect for lack of capacity, and should be retried after
 // the given delay.
 func Busy(reason string, retryAfter time.Duration) problem.Problem {
-	p := problem.FromCode(wire.Code_CODE_FULL, "Nothing was done: "+reason)
+	p := problem.FromCode(wire.Code_CODE_FULL, "Nothing was changed: "+reason)
 	p.Title, p.RetryAfter, p.Extra = "SlimData is busy", retryAfter, map[string]any{"outcome": "none"}
 	return p
 }

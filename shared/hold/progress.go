@@ -42,7 +42,7 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 		// applied it, and SKIPPED if the scaler will not wake this function.
 		switch {
 		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED:
-			f.Reason = "no scaler keeps it awake; check that one leads and is of this release"
+			f.Reason = "no scaler is keeping it awake; check that a scaler of this release is running"
 			p.Pending = append(p.Pending, f)
 		case hasReadyReplica:
 			p.Ready++

@@ -56,7 +56,7 @@ func (d EndsFolder) Read() (results []wire.LocalRun, err error) {
 		case readErr != nil:
 			err = errors.Join(err, readErr)
 		case result.Name != name || !result.Ended():
-			err = errors.Join(err, fmt.Errorf("%s does not hold the result of run %s", d.path(name), name))
+			err = errors.Join(err, fmt.Errorf("%s does not contain the result of run %s", d.path(name), name))
 		default:
 			results = append(results, result)
 		}

@@ -49,9 +49,9 @@ const (
 // Errors that callers may test for.
 var (
 	// ErrTooLarge means that the message exceeds wire.MaxBusMessage and was not published.
-	ErrTooLarge = errors.New("message larger than the bus carries")
+	ErrTooLarge = errors.New("message exceeds the bus's size limit")
 	// ErrNoResponders means that the subject of a request has no subscriber.
-	ErrNoResponders = errors.New("nobody listens on the subject")
+	ErrNoResponders = errors.New("no subscribers on the subject")
 	// ErrDisconnected means that there is currently no connection to the bus, and nothing was published.
 	ErrDisconnected = errors.New("no connection to the bus")
 )
@@ -93,7 +93,7 @@ type Bus struct {
 // seed file.
 func Connect(ctx context.Context, o Options) (*Bus, error) {
 	if len(o.URLs) == 0 && o.InProcess == nil {
-		return nil, errors.New("connecting to the bus: no address is given (…_BUS_URLS)")
+		return nil, errors.New("connecting to the bus: no address is set (…_BUS_URLS)")
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("connecting to the bus: %w", err)
@@ -118,7 +118,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			b.connected.Store(false)
 			if err != nil {
-				b.log.Warn("lost the bus", "err", err)
+				b.log.Warn("disconnected from the bus", "err", err)
 			}
 		}),
 		nats.ClosedHandler(func(*nats.Conn) { close(b.closed) }),
@@ -163,7 +163,7 @@ func loadNKey(file string) (publicKey string, sign nats.SignatureHandler, err er
 	}
 	key, err := nkeys.FromSeed([]byte(strings.TrimSpace(string(raw))))
 	if err != nil {
-		return "", nil, fmt.Errorf("%s is no nkey seed: %w", file, err)
+		return "", nil, fmt.Errorf("%s is not a valid nkey seed: %w", file, err)
 	}
 	publicKey, err = key.PublicKey()
 	if err != nil {
@@ -193,7 +193,7 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 		b.log.Warn("slow bus consumer: dropping messages", "subject", subject)
 		return
 	}
-	b.log.Warn("the bus reports an error", "subject", subject, "err", err)
+	b.log.Warn("bus error", "subject", subject, "err", err)
 }
 
 // Connected reports whether the client is currently connected.

@@ -50,7 +50,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var minLevel slog.Level
 	if level != "" {
 		if err := minLevel.UnmarshalText([]byte(level)); err != nil {
-			return nil, fmt.Errorf("reading the log level %q (LOG_LEVEL): want debug, info, warn or error", level)
+			return nil, fmt.Errorf("invalid log level %q (LOG_LEVEL): expected debug, info, warn or error", level)
 		}
 	}
 	options := &slog.HandlerOptions{Level: minLevel}
@@ -65,7 +65,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 		}
 		return slog.New(slog.NewJSONHandler(w, options)), nil
 	}
-	return nil, fmt.Errorf("reading the log format %q (LOG_FORMAT): want json or text", format)
+	return nil, fmt.Errorf("invalid log format %q (LOG_FORMAT): expected json or text", format)
 }
 
 func isTerminal(w io.Writer) bool {
@@ -82,7 +82,7 @@ func isTerminal(w io.Writer) bool {
 func NewRegistry(program string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	buildInfo := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "slimfaas_build_info", Help: "Always 1; the labels say which build this is.",
+		Name: "slimfaas_build_info", Help: "Always 1. The labels identify the build.",
 		ConstLabels: prometheus.Labels{"program": program, "version": Version, "go": runtime.Version()},
 	})
 	buildInfo.Set(1)

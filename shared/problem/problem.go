@@ -85,20 +85,20 @@ func Write(w http.ResponseWriter, p Problem) {
 
 // problemsByCode maps the queue's result codes to HTTP problems.
 var problemsByCode = map[wire.Code]Problem{
-	wire.Code_CODE_INVALID:   {Type: TypeInvalid, Title: "The request is malformed", Status: http.StatusBadRequest},
+	wire.Code_CODE_INVALID:   {Type: TypeInvalid, Title: "Malformed request", Status: http.StatusBadRequest},
 	wire.Code_CODE_NOT_FOUND: {Type: TypeNotFound, Title: "Not found", Status: http.StatusNotFound},
-	wire.Code_CODE_CONFLICT:  {Type: TypeConflict, Title: "The current state forbids it", Status: http.StatusConflict},
+	wire.Code_CODE_CONFLICT:  {Type: TypeConflict, Title: "Conflict with the current state", Status: http.StatusConflict},
 	wire.Code_CODE_STALE:     {Type: TypeStale, Title: "Superseded", Status: http.StatusConflict},
 	wire.Code_CODE_TOO_LARGE: {Type: TypeTooLarge, Title: "Too large", Status: http.StatusRequestEntityTooLarge},
 	wire.Code_CODE_FULL: {
-		Type: TypeFull, Title: "A limit is reached", Status: http.StatusTooManyRequests, RetryAfter: time.Second,
+		Type: TypeFull, Title: "Limit reached", Status: http.StatusTooManyRequests, RetryAfter: time.Second,
 	},
 	wire.Code_CODE_UNAVAILABLE: {
-		Type: TypeUnavailable, Title: "The queue cannot be reached", Status: http.StatusServiceUnavailable,
+		Type: TypeUnavailable, Title: "Queue unavailable", Status: http.StatusServiceUnavailable,
 		RetryAfter: time.Second,
 	},
 	wire.Code_CODE_UNKNOWN: {
-		Type: TypeUnknown, Title: "It is not known whether the request was carried out",
+		Type: TypeUnknown, Title: "Request outcome unknown",
 		Status: http.StatusServiceUnavailable, RetryAfter: time.Second,
 	},
 	wire.Code_CODE_INTERNAL: {Type: TypeInternal, Title: "Internal error", Status: http.StatusInternalServerError},

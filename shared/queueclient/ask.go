@@ -21,9 +21,9 @@ func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest)
 	}
 	if r.GetMethod() == http.MethodGet {
 		// The 0 adds no extra time to the RPC timeout.
-		return callLeader(ctx, c, "asking the queue", 0, call)
+		return callLeader(ctx, c, "querying the queue", 0, call)
 	}
-	return callLeaderAtMostOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)
+	return callLeaderAtMostOnce(ctx, c, "querying the queue", bulkOperationTimeout, call)
 }
 
 // SubmitStats sends a report of usage statistics to the queue's leader; HandIn is the name of that RPC. The

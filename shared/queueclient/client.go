@@ -26,15 +26,15 @@ import (
 // Errors returned by the Client. Other definite failures, such as a wrong token, also wrap ErrNotApplied.
 var (
 	// ErrNotApplied means that the operation was not applied and never will be.
-	ErrNotApplied = errors.New("not handed over to the queue")
+	ErrNotApplied = errors.New("not submitted to the queue")
 	// ErrLeaderTooOld means that the leader runs an older release that does not support the operation.
-	ErrLeaderTooOld = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotApplied)
+	ErrLeaderTooOld = fmt.Errorf("the queue's leader runs an older release: %w", ErrNotApplied)
 	// ErrOutcomeUnknown means that the operation may have been applied, or may still be.
-	ErrOutcomeUnknown = errors.New("handed over to the queue, outcome unknown")
+	ErrOutcomeUnknown = errors.New("submitted to the queue, outcome unknown")
 	// ErrNoLeader means that no leader was found within LeaderWait.
 	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotApplied)
 	// ErrFull means that MaxWaitingOps or MaxWaitingBytes would be exceeded.
-	ErrFull = fmt.Errorf("too many operations wait for the queue: %w", ErrNotApplied)
+	ErrFull = fmt.Errorf("too many operations are waiting for the queue: %w", ErrNotApplied)
 	// ErrClosed means that Close was called.
 	ErrClosed = fmt.Errorf("the queue client is closed: %w", ErrNotApplied)
 )

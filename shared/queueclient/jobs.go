@@ -62,7 +62,7 @@ func (c *Client) ListJobSchedules(
 // runs that have started, the queued runs that it may start, the runs that r names, and the next page of cron
 // schedules.
 func (c *Client) ListJobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
-	return callLeader(ctx, c, "reading the work of jobs", 0, func(
+	return callLeader(ctx, c, "reading pending job work", 0, func(
 		ctx context.Context, n *node,
 	) (*connect.Response[wire.JobWorkResponse], error) {
 		return n.jobs.Work(ctx, connect.NewRequest(r))

@@ -271,7 +271,7 @@ func TestWrongTokenFailsImmediately(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotApplied) ||
-		!strings.Contains(err.Error(), "reading the facts") {
+		!strings.Contains(err.Error(), "reading the scaler state") {
 		t.Errorf("got %v", err)
 	}
 }

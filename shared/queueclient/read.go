@@ -39,7 +39,7 @@ func (c *Client) GetResult(ctx context.Context, r *wire.GetResultRequest) (*wire
 // Facts reads the coordination state that the queue keeps for the scalers: the sessions of edges and scalers,
 // the locks, the last activity of each function, and the operators' overrides.
 func (c *Client) Facts(ctx context.Context) (*wire.FactsResponse, error) {
-	return callLeader(ctx, c, "reading the facts", 0, func(
+	return callLeader(ctx, c, "reading the scaler state", 0, func(
 		ctx context.Context, n *node,
 	) (*connect.Response[wire.FactsResponse], error) {
 		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{}))
@@ -68,7 +68,7 @@ func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, erro
 // Heartbeat renews a scaler's session with the queue. The session expires without heartbeats, like an etcd
 // lease.
 func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
-	return callLeader(ctx, c, "keeping the session", 0, func(
+	return callLeader(ctx, c, "renewing the session", 0, func(
 		ctx context.Context, n *node,
 	) (*connect.Response[wire.HeartbeatResponse], error) {
 		return n.queue.Heartbeat(ctx, connect.NewRequest(r))
@@ -265,7 +265,7 @@ func (n *node) pullPages(
 	defer cancel(nil)
 	// After the first page, the connection's pings detect a dead node.
 	startTimer := time.AfterFunc(startTimeout, func() {
-		cancel(fmt.Errorf("%s has not begun in %v", n.url, startTimeout))
+		cancel(fmt.Errorf("%s did not start responding within %v", n.url, startTimeout))
 	})
 	defer startTimer.Stop()
 	stream, err := n.table.Pull(ctx, connect.NewRequest(&wire.PullRequest{Since: since}))

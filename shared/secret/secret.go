@@ -26,14 +26,15 @@ func Read(dir, name string) (string, error) {
 	path := filepath.Join(dir, name)
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("reading the secret %s: %s has no such file; bin/local makes it on a laptop, "+
-			"`scaler certs init` elsewhere: %w", name, dir, err)
+		return "", fmt.Errorf("reading the secret %s: %s has no such file; create it with `scaler certs init` (the local "+
+			"stack creates its own): %w", name, dir, err)
 	}
 	if err != nil {
 		return "", fmt.Errorf("reading the secret %s in %s: %w", name, dir, err)
 	}
 	if info.Size() > maxFileBytes {
-		return "", fmt.Errorf("reading the secret %s in %s: %d bytes, more than %d: not a secret of ours",
+		return "", fmt.Errorf(
+			"reading the secret %s in %s: %d bytes exceeds the limit of %d; check that it is the right file",
 			name, dir, info.Size(), maxFileBytes)
 	}
 	raw, err := os.ReadFile(path)
@@ -43,8 +44,8 @@ func Read(dir, name string) (string, error) {
 	value := strings.TrimSpace(string(raw))
 	if strings.Trim(value, "\x00") == "" { // some file systems leave zeros after a power loss
 		return "", fmt.Errorf(
-			"reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and have a new one made: "+
-				"the local stack and the single container do that at their start, `scaler certs init` elsewhere", name, dir, path)
+			"reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and generate a new one "+
+				"with `scaler certs init` (the local stack and the single container do so at startup)", name, dir, path)
 	}
 	return value, nil
 }

@@ -24,7 +24,7 @@ func TestReadTrimsValueAndExplainsErrors(t *testing.T) {
 		{dir, "bus-edge.seed", "no such file"},
 		{dir, "bus-edge.seed", dir},
 		{dir, "empty", "empty"},
-		{dir, "huge", "not a secret of ours"},
+		{dir, "huge", "exceeds the limit"},
 		{dir, "../token-edge", "not a file name"},
 		{"", "token-edge", "no secrets directory"},
 	} {

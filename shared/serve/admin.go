@@ -73,17 +73,17 @@ func CheckReady(ctx context.Context, addr string) error {
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(host, port)+"/ready", nil)
 	if err != nil {
-		return fmt.Errorf("asking %s: %w", addr, err)
+		return fmt.Errorf("checking %s: %w", addr, err)
 	}
 	transport := &http.Transport{DisableKeepAlives: true} // no proxy from the environment
 	resp, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
-		return fmt.Errorf("asking %s: %w", addr, err)
+		return fmt.Errorf("checking %s: %w", addr, err)
 	}
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("asking %s: %s", addr, strings.ReplaceAll(strings.TrimSpace(string(body)), "\n", ": "))
+		return fmt.Errorf("checking %s: %s", addr, strings.ReplaceAll(strings.TrimSpace(string(body)), "\n", ": "))
 	}
 	return nil
 }

@@ -65,8 +65,8 @@ func reclaimDescriptors(cause error) {
 		loggedAt := lastExhaustionLogAt.Load()
 		if now.UnixNano()-loggedAt >= int64(exhaustionLogInterval) &&
 			lastExhaustionLogAt.CompareAndSwap(loggedAt, now.UnixNano()) {
-			s.options.Log.Warn("out of file descriptors: idle connections are closed and new ones wait; "+
-				"raise the limit of open files (ulimit -n)", "err", cause)
+			s.options.Log.Warn("out of file descriptors: closing idle connections and delaying new ones; raise the open file "+
+				"limit (ulimit -n)", "err", cause)
 		}
 		for _, c := range s.conns.reclaimableConns(now) {
 			// Close only connections with no sign of a request: idle with nothing received since, idle HTTP/2

@@ -48,7 +48,7 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			problem.Write(w, problem.Problem{
 				Type: problem.TypeForbidden, Status: http.StatusUnauthorized,
-				Detail: "this listener wants the bearer token of a role",
+				Detail: "This listener requires the bearer token of a SlimFaas component.",
 			})
 			return
 		}
@@ -74,7 +74,7 @@ func RefuseInsecure(addr string, insecure bool) error {
 	if insecure || IsLoopbackAddr(addr) {
 		return nil
 	}
-	return fmt.Errorf("refusing to serve an internal link unencrypted on %s: other machines reach this address; "+
-		"put ca.crt, tls.crt and tls.key into the secrets directory, listen on 127.0.0.1, "+
-		"or allow it with …_INSECURE=true where the network is trusted", addr)
+	return fmt.Errorf("refusing to serve internal traffic unencrypted on %s, which other machines can reach: put "+
+		"ca.crt, tls.crt and tls.key into the secrets directory, listen on 127.0.0.1, or allow it with …_INSECURE=true "+
+		"where the network is trusted", addr)
 }

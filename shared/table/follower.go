@@ -155,7 +155,7 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 		return 0
 	case err != nil:
 		f.forcePull.Store(true)
-		return f.backoffAfterFailure("pulling the function table", "err", err)
+		return f.backoffAfterFailure("pulling the function table failed", "err", err)
 	}
 	f.markSynced(sourceDigest)
 	if latestDigest := f.Leader(); latestDigest != nil {
@@ -180,7 +180,7 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 // markSynced marks the table as synced, and logs that the first time.
 func (f *Follower) markSynced(digest *wire.TableDigest) {
 	if !f.Table.Synced() {
-		f.Log.Info("the function table has been read",
+		f.Log.Info("function table loaded",
 			"functions", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 		f.Table.MarkSynced()
 	}
@@ -259,7 +259,7 @@ func (f *Follower) pullAndApply(
 func (f *Follower) onRecord(msg []byte, _ string) {
 	var announcement wire.RecordAnnouncement
 	if err := proto.Unmarshal(msg, &announcement); err != nil {
-		f.Log.Warn("unreadable message on the bus", "subject", wire.SubjectRecord, "err", err)
+		f.Log.Warn("invalid bus message", "subject", wire.SubjectRecord, "err", err)
 		return
 	}
 	if r := announcement.GetRecord(); r != nil {
@@ -279,7 +279,7 @@ func (f *Follower) onRecord(msg []byte, _ string) {
 func (f *Follower) onDigest(msg []byte, _ string) {
 	var d wire.TableDigest
 	if err := proto.Unmarshal(msg, &d); err != nil {
-		f.Log.Warn("unreadable message on the bus", "subject", wire.SubjectDigest, "err", err)
+		f.Log.Warn("invalid bus message", "subject", wire.SubjectDigest, "err", err)
 		return
 	}
 	if d.GetVersion().GetEpoch() < f.Table.Digest().GetVersion().GetEpoch() {

@@ -12,7 +12,7 @@ import (
 
 // ErrNotSynced means that this copy of the function table has not been filled yet, so other programs cannot
 // pull records from it.
-var ErrNotSynced = errors.New("the function table has not been read yet")
+var ErrNotSynced = errors.New("the function table is not loaded yet")
 
 // maxPageBytes is the size limit of a page. A page with a single record may exceed it.
 const maxPageBytes = 256 << 10

@@ -85,7 +85,7 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 	}
 	if len(missingFiles) > 0 {
 		return nil, fmt.Errorf(
-			"reading the certificates in %s: %s is missing: all of %s, %s and %s turn TLS on, none of them leaves it off",
+			"reading the certificates in %s: %s is missing: provide all of %s, %s and %s to enable TLS, or none to disable it",
 			dir, strings.Join(missingFiles, " and "), CAFile, CertFile, KeyFile)
 	}
 	f := &Files{dir: dir, requiredNames: requiredNames, log: log}
@@ -93,7 +93,7 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 		return nil, err
 	}
 	leaf := f.current.Load().certificate.Leaf
-	log.Info("internal links use TLS", "names", leaf.DNSNames, "until", leaf.NotAfter)
+	log.Info("internal connections use TLS", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	return f, nil
 }
 
@@ -125,7 +125,7 @@ func (f *Files) Reload() (changed bool, err error) {
 func parseCredentials(content [3]string, requiredNames []string) (*credentials, error) {
 	creds := &credentials{fileContents: content, roots: x509.NewCertPool()}
 	if !creds.roots.AppendCertsFromPEM([]byte(content[0])) {
-		return nil, fmt.Errorf("%s holds no certificate in PEM", CAFile)
+		return nil, fmt.Errorf("%s contains no PEM certificate", CAFile)
 	}
 	var err error
 	creds.certificate, err = tls.X509KeyPair([]byte(content[1]), []byte(content[2]))
@@ -148,12 +148,12 @@ func parseCredentials(content [3]string, requiredNames []string) (*credentials, 
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := verifyChain(chain, creds.roots, usage); err != nil {
-			return nil, fmt.Errorf("%s against %s: %w", CertFile, CAFile, err)
+			return nil, fmt.Errorf("verifying %s against %s: %w", CertFile, CAFile, err)
 		}
 	}
 	for _, name := range requiredNames {
 		if !hasAnyName(creds.certificate.Leaf, []string{name}) {
-			return nil, fmt.Errorf("%s carries the DNS names %q, and needs %q for this program",
+			return nil, fmt.Errorf("%s has the DNS names %q, but this program needs %q",
 				CertFile, creds.certificate.Leaf.DNSNames, name)
 		}
 	}
@@ -188,7 +188,7 @@ func (f *Files) reloadAndLog() {
 		f.lastReloadError = ""
 	}
 	if changed {
-		f.log.Info("new certificates are in use", "names", leaf.DNSNames, "until", leaf.NotAfter)
+		f.log.Info("certificates reloaded", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	}
 	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(
 		leaf.NotBefore)/expiryWarningDivisor &&
@@ -244,12 +244,12 @@ func (f *Files) newConfig(allowedNames func() []string, usages ...x509.ExtKeyUsa
 // allowedNames.
 func (f *Files) verifyPeer(s tls.ConnectionState, allowedNames []string, usages []x509.ExtKeyUsage) error {
 	if len(s.PeerCertificates) == 0 {
-		return errors.New("the peer shows no certificate")
+		return errors.New("the peer presented no certificate")
 	}
 	leaf := s.PeerCertificates[0]
 	err := verifyChain(s.PeerCertificates, f.current.Load().roots, usages...)
 	if err == nil && !hasAnyName(leaf, allowedNames) {
-		err = fmt.Errorf("its certificate carries the DNS names %q, expected one of %q", leaf.DNSNames, allowedNames)
+		err = fmt.Errorf("its certificate has the DNS names %q, expected one of %q", leaf.DNSNames, allowedNames)
 	}
 	if err != nil {
 		err = fmt.Errorf("refusing a peer: %w", err)
@@ -268,7 +268,7 @@ func (f *Files) logRejection(leaf *x509.Certificate, err error) {
 		f.unloggedRejectionCount++
 		return
 	}
-	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err,
+	f.log.Warn("peer certificate rejected", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err,
 		"unlogged", f.unloggedRejectionCount)
 	f.lastRejectionLogAt, f.unloggedRejectionCount = now, 0
 }

@@ -223,7 +223,7 @@ func TestInvalidFilesKeepPreviousCredentials(t *testing.T) {
 		"a file that is gone": {func(dir string) error { return os.Remove(filepath.Join(dir, KeyFile)) }, "no such file"},
 		"no PEM": {func(dir string) error {
 			return atomicfile.Write(filepath.Join(dir, CAFile), []byte("x"))
-		}, "no certificate in PEM"},
+		}, "no PEM certificate"},
 	} {
 		f, dir := openNewFiles(t, ca, "edge")
 		before := f.current.Load()
@@ -286,7 +286,7 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 		issueCertFiles(t, ca, dir, nil, "edge")
 		time.Sleep(reloadInterval)
 		synctest.Wait()
-		if !strings.Contains(log.String(), "new certificates are in use") || !f.NotAfter().After(before) {
+		if !strings.Contains(log.String(), "certificates reloaded") || !f.NotAfter().After(before) {
 			t.Errorf("until %v, before %v:\n%s", f.NotAfter(), before, &log)
 		}
 		// Less than a tenth of the certificate's one-hour validity then remains.

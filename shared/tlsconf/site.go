@@ -39,7 +39,7 @@ func OpenPublicCertificate(certFile, keyFile string, log *slog.Logger) (*PublicC
 	}
 	if certFile == "" || keyFile == "" {
 		return nil, errors.New(
-			"reading the public certificate: a certificate and its key turn TLS on, and one of the two files is not named")
+			"reading the public certificate: TLS requires both a certificate file and a key file, but only one is set")
 	}
 	s := &PublicCertificate{certFile: certFile, keyFile: keyFile, log: log}
 	if _, err := s.Reload(); err != nil {
@@ -87,7 +87,7 @@ func (s *Site) Run(ctx context.Context) error {
 		changed, err := s.Reload()
 		if changed {
 			leaf := s.current.Load().certificate.Leaf
-			s.log.Info("the public certificate has changed", "names", leaf.DNSNames, "until", leaf.NotAfter)
+			s.log.Info("public certificate reloaded", "names", leaf.DNSNames, "until", leaf.NotAfter)
 			s.warnIfExpiring()
 		}
 		return err

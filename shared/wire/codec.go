@@ -24,7 +24,7 @@ func (c Codec) Marshal(message any) ([]byte, error) { return c.MarshalAppend(nil
 func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 	m, ok := message.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("encoding: %T is no protobuf message", message)
+		return nil, fmt.Errorf("encoding: %T is not a protobuf message", message)
 	}
 	switch m := m.(type) {
 	case *SubmitRequest:
@@ -57,7 +57,7 @@ func (Codec) Unmarshal(data []byte, message any) error {
 	}
 	m, ok := message.(proto.Message)
 	if !ok {
-		return fmt.Errorf("decoding: %T is no protobuf message", message)
+		return fmt.Errorf("decoding: %T is not a protobuf message", message)
 	}
 	return proto.Unmarshal(data, m)
 }

@@ -77,7 +77,7 @@ func (k *Keys) reload() (changed bool, err error) {
 		k.log.Warn("suspicious line in the API key file", "file", k.path, "text", text)
 	}
 	for _, text := range diagnostics.skipReasons {
-		k.log.Error("invalid line in the API key file is skipped", "file", k.path, "text", text)
+		k.log.Error("skipping an invalid line in the API key file", "file", k.path, "text", text)
 	}
 	k.holders.Store(&holders)
 	k.loadedContent = string(raw)
@@ -107,7 +107,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 			continue
 		}
 		if len(fields) != 2 {
-			addError("expected a name and a key, with a blank between them")
+			addError("expected a name and a key, separated by a space")
 			continue
 		}
 		name, key := typed.Unquote(strings.TrimSuffix(fields[0], ":")), typed.Unquote(fields[1])
@@ -115,15 +115,16 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		hexHash, isHashed := cutHashPrefix(key)
 		switch {
 		case isHexSHA256(name) || name == "":
-			addError("expected the name of a holder first, and then a key or sha256: and its hash")
+			addError("expected a name, followed by a key or by sha256: and the key's hash")
 			continue
 		case isHashed && !isHexSHA256(hexHash):
-			addError("expected 64 hexadecimal digits behind sha256:")
+			addError("expected 64 hexadecimal digits after sha256:")
 			continue
 		case isHashed:
 			_, _ = hex.Decode(keyHash[:], []byte(hexHash))
 		case len(key) < minKeyLength:
-			addError("the key has %d characters, expected at least %d, behind the name of its holder", len(key), minKeyLength)
+			addError(
+				"the key has %d characters, expected at least %d (the name comes first, then the key)", len(key), minKeyLength)
 			continue
 		}
 		name = trimHolderName(name)
@@ -133,18 +134,18 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		}
 		if isHexSHA256(key) {
 			diagnostics.warnings = append(diagnostics.warnings,
-				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; "+
-					"if they are the SHA-256 of one, write sha256: before them", lineNumber))
+				fmt.Sprintf("line %d: treating 64 hexadecimal digits as a key; if they are a key's SHA-256 hash, prefix them "+
+					"with sha256:", lineNumber))
 		}
 		if otherHolder, duplicate := holders[keyHash]; duplicate && otherHolder != name {
-			addError("the key is that of another holder in line %d, too", lineNumberByHash[keyHash])
+			addError("the same key is listed under another name on line %d", lineNumberByHash[keyHash])
 			continue
 		}
 		holders[keyHash], lineNumberByHash[keyHash] = name, lineNumber
 	}
 	if len(errs) == 0 && len(holders) == 0 && len(diagnostics.skipReasons) == 0 {
 		errs = append(errs, errors.New(
-			"there is no key in it: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
+			"the file contains no keys: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
 	}
 	return holders, diagnostics, errors.Join(errs...)
 }

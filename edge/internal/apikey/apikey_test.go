@@ -106,9 +106,9 @@ func TestErrorsNameLineButNotKey(t *testing.T) {
 		"ci two words-and-more-than-16\n":    "line 1",
 		"ci sha256:abc\n":                    "64 hexadecimal",
 		ciKey + " ci\n":                      "line 1: the key has 2 characters", // name and key swapped
-		ciHash + "  -\n":                     "line 1: expected the name",        // from sha256sum
-		ciHash + "  keys-of-the-ci.txt\n":    "line 1: expected the name",
-		"a " + ciKey + "\nb " + ciKey + "\n": "line 2: the key is that of another holder in line 1",
+		ciHash + "  -\n":                     "line 1: expected a name, followed by",        // from sha256sum
+		ciHash + "  keys-of-the-ci.txt\n":    "line 1: expected a name, followed by",
+		"a " + ciKey + "\nb " + ciKey + "\n": "line 2: the same key is listed under another name on line 1",
 	} {
 		_, _, err := parse(content)
 		if err == nil || !strings.Contains(err.Error(), want) {

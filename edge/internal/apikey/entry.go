@@ -45,7 +45,7 @@ func entrySkipReason(firstField, name, key string) string {
 	switch {
 	case name == "" || isHexSHA256(name) || startsWithHash ||
 		strings.ContainsAny(name, "$:=({") && hashFormatRegexp.MatchString(name):
-		return "expected the name of a holder first, and then a key or sha256: and its hash"
+		return "expected a name, followed by a key or by sha256: and the key's hash"
 	case !keyIsHashed && hashFormatRegexp.MatchString(key) && !isBase64(key):
 		return "the value looks like a hash in an unsupported format; write the key itself, or sha256: " +
 			"and the 64 hexadecimal digits of its SHA-256"

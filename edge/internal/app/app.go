@@ -542,7 +542,7 @@ func (a *App) tableDigest() *wire.TableDigest {
 func (a *App) checkQueueURLs() error {
 	sendsPlaintextRemotely, err := CheckQueueURLs(a.options.Links, a.tlsFiles != nil)
 	if sendsPlaintextRemotely && err == nil {
-		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
+		a.log.Warn("connections to queue nodes on other machines are not encrypted (allowed by EDGE_INSECURE)")
 	}
 	return err
 }
@@ -556,10 +556,10 @@ func CheckQueueURLs(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool,
 		u, err := url.Parse(strings.TrimSpace(raw))
 		switch {
 		case err != nil || u.Host == "":
-			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", raw))
+			errs = append(errs, fmt.Errorf("invalid address %q: expected scheme://host:port", raw))
 		case hasTLS:
 		case u.Scheme == "https" || u.Scheme == "tls":
-			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
+			errs = append(errs, fmt.Errorf("%s requires TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
 		case serve.IsLoopbackAddr(u.Host):
 		case links.Insecure:
 			sendsPlaintextRemotely = true

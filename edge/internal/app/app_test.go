@@ -137,7 +137,7 @@ func TestOversizedHeaderGets431(t *testing.T) {
 			body, _ := io.ReadAll(response.Body)
 			_ = response.Body.Close()
 			if tooLarge := size > 32<<10; response.ProtoMajor == 2 != http2 || tooLarge != (response.StatusCode == 431) ||
-				tooLarge != strings.Contains(string(body), "32768 bytes together (EDGE_MAX_HEADER_BYTES)") {
+				tooLarge != strings.Contains(string(body), "32768 header bytes (EDGE_MAX_HEADER_BYTES)") {
 				t.Errorf("%d bytes, %s: %d %s", size, response.Proto, response.StatusCode, body)
 			}
 		}

@@ -28,8 +28,8 @@ func fitConnectionLimit(configuredLimit, maxOpenFiles int, log *slog.Logger) int
 	if configuredLimit <= affordableLimit {
 		return configuredLimit
 	}
-	log.Warn("the limit of open files is too low for EDGE_MAX_CONNECTIONS, so fewer connections are allowed; "+
-		"raise it with ulimit -n, or with LimitNOFILE for systemd",
+	log.Warn("the open file limit is too low for EDGE_MAX_CONNECTIONS, so fewer connections are allowed; raise it with "+
+		"ulimit -n, or with LimitNOFILE for systemd",
 		"open_files", maxOpenFiles, "needed", (configuredLimit+1)/2*3+reservedDescriptors, "max_connections", affordableLimit)
 	return affordableLimit
 }

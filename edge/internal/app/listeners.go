@@ -102,7 +102,7 @@ func (a *App) buildServers() {
 	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) {
 		return a.asyncDeliverer.Session(ctx)
 	})
-	longPollSlots := quota.NewPool("requests that wait for calls", int64(options.Listen.MaxLongPolls), quotaRule)
+	longPollSlots := quota.NewPool("requests waiting for calls", int64(options.Listen.MaxLongPolls), quotaRule)
 	api.HandleAsync(httpapi.AsyncRoutes{
 		Enqueue: enqueuer.Enqueue,
 		EnqueueStreamed: func(
@@ -130,8 +130,8 @@ func (a *App) buildServers() {
 		},
 		ValueBudget:   message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
 		FileBudget:    message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
-		UploadSlots:   quota.NewPool("files that go up", options.Data.MaxFileTransfers, quotaRule),
-		DownloadSlots: quota.NewPool("files that go down", options.Data.MaxFileTransfers, quotaRule),
+		UploadSlots:   quota.NewPool("file uploads", options.Data.MaxFileTransfers, quotaRule),
+		DownloadSlots: quota.NewPool("file downloads", options.Data.MaxFileTransfers, quotaRule),
 		LongPollSlots: longPollSlots, Shutdown: a.shutdown, Log: a.log,
 	})
 	api.HandleJobs(httpapi.JobRoutes{
@@ -231,8 +231,8 @@ func (a *App) Listen(ctx context.Context) error {
 	if address := a.options.webSocketAddress(); address != "" {
 		workerErr = a.workerServer.Listen(ctx, address)
 		if errors.Is(workerErr, syscall.EADDRINUSE) {
-			a.log.Warn("the address for workers is in use, so this edge accepts no workers there; "+
-				"set EDGE_WEBSOCKET_ADDRESS to another address, or to none", "address", address)
+			a.log.Warn("the worker address is in use, so this edge accepts no workers there; set EDGE_WEBSOCKET_ADDRESS to "+
+				"another address, or to none", "address", address)
 			workerErr = nil
 		}
 	}
@@ -260,7 +260,7 @@ func (a *App) checkReady() error {
 	case a.isStopping.Load():
 		return errors.New("stopping")
 	case !a.functionTable.Synced():
-		return errors.New("the function table has not been read yet: no queue node has it, or none can be reached")
+		return errors.New("the function table is not loaded yet: no queue node has it, or none is reachable")
 	}
 	return nil
 }

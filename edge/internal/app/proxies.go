@@ -30,8 +30,8 @@ func (w *proxyOverlapWarner) warnIfReplicaIsProxy(record *wire.FunctionRecord) {
 			continue
 		}
 		if w.hasWarned.CompareAndSwap(false, true) {
-			w.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; "+
-				"name the addresses of proxies only",
+			w.log.Warn("a function can impersonate any caller because its address is in EDGE_TRUSTED_PROXIES; list only the "+
+				"addresses of proxies there",
 				"fn", record.GetName(), "replica", replica.GetName(), "address", address.String())
 		}
 		return

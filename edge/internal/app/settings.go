@@ -21,53 +21,53 @@ const settingsPrefix = "EDGE_"
 
 // Listen holds the settings of the listeners and their connection limits.
 type Listen struct {
-	PublicAddress    string `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Address of the public HTTP listener (HTTP/1.1, and HTTP/2 by prior knowledge)."`
-	InternalAddress  string `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
-	WebSocketAddress string `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address at which workers dial in. none: nothing listens there."`
-	AdminAddress     string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Address of /metrics, /health and /ready."`
+	PublicAddress    string `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Listen address for public HTTP traffic (HTTP/1.1, and HTTP/2 with prior knowledge)."`
+	InternalAddress  string `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Listen address for internal HTTP traffic. It serves the public routes, the dashboard, and operator routes such as /explain, /scale and /dead-letters. Callers are still authorized."`
+	WebSocketAddress string `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Listen address for WebSocket workers. Set it to none to disable this listener."`
+	AdminAddress     string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
 	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
 	// the host.
-	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"The listeners' published ports, as for docker run -p: 30021:5000,30031:5001. Links to the live page and its commands use these ports. The setting opens no port and gives no right. Our local stack and containers set the value."`
-	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"Certificate chain of the public listener, PEM. With EDGE_TLS_KEY_FILE, the listener speaks only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Changed files are reread. Empty: no TLS."`
-	TLSKeyFile             string        `env:"TLS_KEY_FILE" doc:"Key of EDGE_TLS_CERT_FILE, PEM."`
-	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Open connections of the public listener, apart from EDGE_MAX_UPGRADED. A further connection replaces the longest idle connection, or is closed if none is idle. 0: no limit."`
-	MaxPercentPerCaller    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"One external caller's share of connections, upgraded connections, waiting requests and bodies being read. A caller is a key's holder, else an address (IPv6: a /64) behind trusted proxies. 100: everything."`
-	MaxUpgradedConns       int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Upgraded connections (WebSocket and the like) that may be open; more is 503."`
-	MaxLongPolls           int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait (?wait=) for an async call or data; further requests are answered at once. As many callers may follow /status-functions-stream."`
-	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without Go's HTTP server, unless the listener speaks TLS. Only the speed differs."`
-	EventLoop              bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, make warm sync calls of the fast lane on an event loop, without a goroutine for each connection. Only the speed differs. Switch the loop off to rule out a fault there."`
-	IdleTimeout            time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long a caller's idle connection stays open. A balancer in front must close earlier (AWS: 60s), or requests are lost."`
-	MaxHeaderBytes         int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Header names and values of one request, in bytes, at most 65536 (64 KiB, as Kerberos tokens may need); more is 431."`
-	MaxURIBytes            int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Path and query of one request, in bytes, at most 49152; more is 414."`
-	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Answer the operators' routes on the public listener, too, to operators on loopback (where EDGE_INTERNAL_CIDRS has it) and to holders of an operator's key."`
-	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Show the live page (docs/operations/dashboard.md) at / of the internal listener."`
+	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"Host ports that the listeners are published on, in docker run -p syntax, such as 30021:5000,30031:5001. Used only for dashboard links and the commands it shows; it opens no port and grants no access. The local stack and the provided containers set it."`
+	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"PEM certificate chain for the public listener. With EDGE_TLS_KEY_FILE, the listener serves only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Both files are reloaded when they change. Empty disables TLS."`
+	TLSKeyFile             string        `env:"TLS_KEY_FILE" doc:"PEM private key for the certificate in EDGE_TLS_CERT_FILE."`
+	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Maximum open connections on the public listener, not counting upgraded ones (EDGE_MAX_UPGRADED). At the limit, a new connection replaces the one idle for longest, or is closed if none is idle. 0 means no limit."`
+	MaxPercentPerCaller    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"Percentage of the edge's limits on connections, upgraded connections, waiting requests and buffered bodies that one external caller may use. Callers are identified by API key name, or else by client IP address (a /64 for IPv6). 100 disables the per-caller limit."`
+	MaxUpgradedConns       int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Maximum open upgraded connections, such as WebSockets. Further upgrades get 503."`
+	MaxLongPolls           int           `env:"MAX_POLLS" envDefault:"2000" doc:"Maximum long-polling requests (?wait=) for async calls or data. Further requests get an immediate response. Also limits the clients of /status-functions-stream."`
+	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Serve simple HTTP/1.1 requests on the public listener through a fast path that bypasses Go's HTTP server. Not used with TLS. Affects only performance."`
+	EventLoop              bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, proxy the fast path's sync calls to running replicas on an event loop instead of one goroutine per connection. Affects only performance; turn it off to rule it out when troubleshooting."`
+	IdleTimeout            time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long an idle keep-alive connection from a caller stays open. A load balancer in front needs a shorter idle timeout (60s on AWS), or requests can be lost."`
+	MaxHeaderBytes         int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Maximum total size of a request's header names and values, in bytes, up to 65536 (which Kerberos tokens may need). Larger requests get 431."`
+	MaxURIBytes            int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Maximum size of a request's path and query, in bytes, up to 49152. Larger requests get 414."`
+	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Also serve the operator routes on the public listener, to callers with an operator key and to loopback callers (if EDGE_INTERNAL_CIDRS includes loopback)."`
+	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Serve the dashboard (docs/operations/dashboard.md) at / on the internal listener."`
 	EnablePprof            bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
-	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Answer /metrics on the public listener too, as the original does."`
+	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Also serve /metrics on the public listener, as SlimFaas for .NET does."`
 }
 
 // QueueLinks holds the settings for connecting to the queue nodes and the bus.
 type QueueLinks struct {
-	QueueAPIURLs []string `env:"QUEUE_API,required,notEmpty" doc:"APIs of the queue nodes, comma list of http://host:port; with certificates in the secrets directory they are reached by TLS, whatever the scheme."`
-	BusURLs      []string `env:"BUS_URLS,required,notEmpty" doc:"Buses of the queue nodes, comma list of nats://host:port; TLS as above."`
-	SecretsDir   string   `env:"SECRETS_DIR" doc:"Directory with bus-edge.seed and token-edge; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md). Empty: neither is presented (only for neighbours that ask for none)."`
-	Insecure     bool     `env:"INSECURE" envDefault:"false" doc:"Allow links without TLS to queue nodes on other machines."`
+	QueueAPIURLs []string `env:"QUEUE_API,required,notEmpty" doc:"Comma-separated API URLs of the queue nodes (http://host:port). If EDGE_SECRETS_DIR contains certificates, TLS is used regardless of the scheme."`
+	BusURLs      []string `env:"BUS_URLS,required,notEmpty" doc:"Comma-separated message bus URLs of the queue nodes (nats://host:port). If EDGE_SECRETS_DIR contains certificates, TLS is used regardless of the scheme."`
+	SecretsDir   string   `env:"SECRETS_DIR" doc:"Directory with the edge's credentials: bus-edge.seed and token-edge, plus ca.crt, tls.crt and tls.key for internal TLS (docs/operations/security.md). If empty, the edge sends no credentials, which works only with queue nodes that require none."`
+	Insecure     bool     `env:"INSECURE" envDefault:"false" doc:"Allow unencrypted connections to queue nodes on other machines."`
 }
 
 // Access holds the settings for authenticating and authorizing callers.
 type Access struct {
-	TrustedProxies   []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Addresses and networks (CIDR) of proxies whose X-Forwarded-* headers are believed, comma list. Empty: nobody's."`
-	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are internal, like replicas of trusted functions. Operators need EDGE_OPERATOR_CIDRS."`
-	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are operators on the internal listener, beside its loopback. The word gateway stands for the default gateway, the address under which a container sees its host. Empty: none."`
-	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operators' keys, written like EDGE_API_KEYS_FILE. A key opens the operators' routes of the internal listener from anywhere."`
+	TrustedProxies   []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Comma-separated IP addresses and CIDR ranges of proxies whose X-Forwarded-* headers are trusted. If empty, no proxy is trusted."`
+	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS."`
+	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to loopback. The keyword gateway means the default gateway, which is how a container sees its host."`
+	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the internal listener's operator routes from any address."`
 	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
-	OwnHosts         []string `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
-	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
-	KeysFile         string   `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/operations/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
+	OwnHosts         []string `env:"OWN_HOSTS" doc:"Comma-separated host names of this edge, in addition to IP addresses, single-label names, localhost and cluster-internal names. Callers on loopback or in EDGE_INTERNAL_CIDRS get their permissions only when they use one of these names. No function can claim them with SlimFaas/Host."`
+	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Comma-separated, case-insensitive User-Agent substrings that identify internal programs whose User-Agent starts with Mozilla/. Otherwise such programs are treated as browsers, which are never internal callers."`
+	KeysFile         string   `env:"API_KEYS_FILE" doc:"File with callers' API keys (docs/operations/security.md), reloaded when it changes. If set, external callers need a key to wake functions, publish events, start jobs and use data. A function with SlimFaas/RequireKey always requires a key."`
 	// MaxKeylessDelay is the longest delay that an external caller without an API key may request for an
 	// async call.
-	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
-	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
-	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
+	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay allowed for external callers without an API key, when EDGE_API_KEYS_FILE is set. 0 applies the general limit of 30 days."`
+	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: * or a comma-separated list. Public data is available to other origins only if this is set explicitly."`
+	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
 
 	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default
 }
@@ -76,8 +76,8 @@ type Access struct {
 func (a *Access) Validate() error {
 	for _, substring := range a.NonBrowserAgents {
 		if (access.NonBrowserAgents{substring}).MatchesBrowser() {
-			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: "+
-				"expected a part that only your program sends, as in billing/", substring)
+			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: expected a substring that only your "+
+				"program sends, such as billing/", substring)
 		}
 	}
 	return nil
@@ -93,14 +93,14 @@ func (a *Access) RecordGiven(name string) {
 
 // Traffic holds the settings of the access log and of CPU-based load shedding.
 type Traffic struct {
-	AccessLog           bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log each request, except for health, readiness and metrics."`
-	AccessLogPerSecond  int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Access log lines a second; further requests are only counted."`
-	ShedLoad            bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Refuse requests of the public listener (429) while this edge uses too much of its processors."`
-	ShedStartCPUPercent float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"Percentage of the processors from which on requests are refused."`
-	ShedStopCPUPercent  float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"Percentage below which requests are taken again."`
-	CPUSampleIntervalMs int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"Interval that is measured, in milliseconds, at least 100."`
-	RetryAfterSeconds   int64    `env:"RATE_LIMIT_RETRY_AFTER" envDefault:"5" alias:"SlimFaas__RateLimiting__RetryAfterSeconds" doc:"Retry-After of the refused, in seconds. 0: none."`
-	ShedExemptPaths     []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Paths that are never refused, comma list, exact, in any case."`
+	AccessLog           bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log every request except health checks, readiness checks and metrics scrapes."`
+	AccessLogPerSecond  int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Maximum access log lines per second. Further requests are counted but not logged."`
+	ShedLoad            bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Enable load shedding: reject requests on the public listener with 429 while this edge's CPU usage is too high."`
+	ShedStartCPUPercent float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"CPU usage, in percent, at which load shedding (EDGE_RATE_LIMIT) starts."`
+	ShedStopCPUPercent  float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"CPU usage, in percent, below which load shedding (EDGE_RATE_LIMIT) stops."`
+	CPUSampleIntervalMs int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"CPU sampling interval for load shedding, in milliseconds. At least 100."`
+	RetryAfterSeconds   int64    `env:"RATE_LIMIT_RETRY_AFTER" envDefault:"5" alias:"SlimFaas__RateLimiting__RetryAfterSeconds" doc:"Retry-After value, in seconds, for requests rejected by load shedding. 0 omits the header."`
+	ShedExemptPaths     []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Comma-separated paths that load shedding never rejects. Matching is exact and case-insensitive."`
 }
 
 func (tr *Traffic) shedRule() shed.Rule {
@@ -123,38 +123,38 @@ func (tr *Traffic) Validate() error {
 
 // Sync holds the settings for sync calls.
 type Sync struct {
-	MaxBodyBytes          int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize overrides the limit for calls."`
-	MaxPendingPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Requests of one function that may wait for a replica; more is 503."`
-	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Requests of all functions that may wait for a replica; more is 503."`
+	MaxBodyBytes          int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Maximum size of a sync call's request body or an uploaded file, in bytes. Larger requests get 413. SlimFaas/MaxBodySize overrides it for a function's calls."`
+	MaxPendingPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Maximum requests per function that may wait for a replica, as during a cold start. Further requests get 503."`
+	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Maximum requests across all functions that may wait for a replica. Further requests get 503."`
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
-	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may pause in a sync call's body or answer before being cut. SlimFaas/CallerIdleTimeout overrides the limit. 0: no limit."`
-	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"File with your own waiting page (SlimFaas/WaitingPage). Empty: our page."`
+	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit."`
+	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
 }
 
 // Async holds the settings for async calls and events.
 type Async struct {
-	EnableDelivery bool `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
+	EnableDelivery bool `env:"DELIVER" envDefault:"true" doc:"Deliver async calls to functions. If false, this edge still accepts async calls and keeps its queue session, but leaves delivery to other edges."`
 	// MaxDeliveries limits the attempts of async calls in progress, and MaxDeliveryBytes their total payload
 	// size.
-	MaxDeliveries     uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
-	MaxDeliveryBytes  int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
-	MaxBodyBytes      int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
-	MaxUploads        int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
-	MaxEventBodyBytes int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
+	MaxDeliveries     uint32 `env:"DELIVERIES" envDefault:"512" doc:"Maximum concurrent async delivery attempts on this edge, across all functions."`
+	MaxDeliveryBytes  int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"Approximate limit on the total payload size of concurrent async delivery attempts, in bytes."`
+	MaxBodyBytes      int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Maximum size of an async call's request body, in bytes. Larger requests get 413. Bodies over 1 MiB are streamed to the queue."`
+	MaxUploads        int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Maximum concurrent uploads of async call bodies over 1 MiB. Each uses up to 2 MiB of memory. Further uploads get 503."`
+	MaxEventBodyBytes int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Maximum size of an event's body, in bytes. Larger requests get 413."`
 	// MaxSubmissions limits the requests whose bodies are being received, and MaxSubmissionBytes their total
 	// size.
-	MaxSubmissions     int64 `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`
-	MaxSubmissionBytes int64 `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
-	EventConcurrency   int   `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
+	MaxSubmissions     int64 `env:"ASYNC_TAKING" envDefault:"2048" doc:"Maximum incoming async calls and events that this edge buffers at once. Further requests get 503."`
+	MaxSubmissionBytes int64 `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"Maximum total body size of the incoming async calls and events that this edge buffers, in bytes. Further requests get 503."`
+	EventConcurrency   int   `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Maximum concurrent requests to subscribers for one event."`
 	// MaxManualReplicas caps the replica count that an operator may request for a function without its own
 	// maximum.
-	MaxManualReplicas int `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
+	MaxManualReplicas int `env:"SCALE_MAX" envDefault:"64" doc:"Maximum replica count that PUT /scale accepts for a function without ReplicaMax. 0 means no limit (used on Kubernetes)."`
 }
 
 // Data holds the settings for the /data routes.
 type Data struct {
-	Visibility       string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private: internal callers. Public: everybody, with a key where there are keys."`
-	MaxFileTransfers int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Files over 256 KiB that may go up at one time, and as many down; more is 429."`
+	Visibility       string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private allows internal callers only. Public allows everyone, with an API key if EDGE_API_KEYS_FILE is set."`
+	MaxFileTransfers int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Maximum concurrent uploads of files over 256 KiB, and separately downloads. Further transfers get 429."`
 }
 
 // Validate implements settings.Validator.
@@ -176,8 +176,8 @@ func (d *Data) isPublic(log *slog.Logger) bool {
 // Drain holds the settings for graceful shutdown.
 type Drain struct {
 	// Delay is how long the edge keeps accepting requests after it starts to fail its readiness check.
-	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"At a stop, how long to go on taking requests after /ready turned red, so that balancers notice. Kubernetes: 5s."`
-	Timeout time.Duration `env:"DRAIN" envDefault:"30s" doc:"At a stop, how long requests under way may go on; then, again, deliveries. What is left is cut."`
+	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"On shutdown, how long to keep accepting requests after /ready starts failing, so that load balancers can react. Use 5s on Kubernetes."`
+	Timeout time.Duration `env:"DRAIN" envDefault:"30s" doc:"On shutdown, how long to wait for in-flight requests, and then again for async deliveries. Whatever is still running is aborted."`
 }
 
 // Validate implements settings.Validator.
@@ -187,7 +187,7 @@ func (s *Sync) Validate() error {
 		"PARKED_TOTAL": int64(s.MaxPendingTotal),
 	})
 	if s.CallerIdleTimeout != 0 && s.CallerIdleTimeout < time.Second {
-		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or a second or more",
+		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or at least 1s",
 			s.CallerIdleTimeout))
 	}
 	return err
@@ -215,7 +215,7 @@ func (a *Async) Validate() error {
 func (l *Listen) Validate() error {
 	var errs []error
 	if l.MaxConnections < 0 {
-		errs = append(errs, fmt.Errorf("EDGE_MAX_CONNECTIONS=%d: expected a number, at least 0", l.MaxConnections))
+		errs = append(errs, fmt.Errorf("EDGE_MAX_CONNECTIONS=%d: expected 0 or more", l.MaxConnections))
 	}
 	if l.MaxPercentPerCaller < 1 || l.MaxPercentPerCaller > 100 {
 		errs = append(errs, fmt.Errorf("EDGE_CALLER_PERCENT=%d: expected a percentage from 1 to 100", l.MaxPercentPerCaller))
@@ -223,7 +223,7 @@ func (l *Listen) Validate() error {
 	errs = append(errs,
 		requirePositive(map[string]int64{"MAX_UPGRADED": int64(l.MaxUpgradedConns), "MAX_POLLS": int64(l.MaxLongPolls)}))
 	if l.IdleTimeout <= 0 {
-		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a time greater than 0", l.IdleTimeout))
+		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a duration greater than 0", l.IdleTimeout))
 	}
 	return errors.Join(errs...)
 }

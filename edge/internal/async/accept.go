@@ -39,9 +39,9 @@ type EnqueueError struct {
 }
 
 func (e *EnqueueError) Error() string {
-	outcome := "nothing was handed over"
+	outcome := "not submitted"
 	if e.outcomeUnknown {
-		outcome = "handed over, outcome unknown"
+		outcome = "submitted, outcome unknown"
 	}
 	return fmt.Sprintf("accepting call %s (%s): %v", e.id, outcome, e.err)
 }
@@ -90,7 +90,7 @@ func (a Enqueuer) Enqueue(
 	}
 	if len(payload) > wire.MaxPayload {
 		return refuse(wire.Code_CODE_TOO_LARGE, false,
-			fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
+			fmt.Errorf("the request with its headers is %d bytes, over the limit of %d", len(payload), wire.MaxPayload))
 	}
 	accept := newAcceptOp(id, function, payload, opts)
 	if opts.IdempotencyKey != "" {
@@ -159,10 +159,10 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 		wire.Code_CODE_UNAVAILABLE:
 		return "", &EnqueueError{
 			id: id, code: code, reason: result.GetReason(),
-			err: fmt.Errorf("the queue answered %v: %s", code, result.GetDetail()),
+			err: fmt.Errorf("the queue returned %v: %s", code, result.GetDetail()),
 		}
 	default:
-		return refuse(code, true, fmt.Errorf("the queue answered %v: %s", code, result.GetDetail()))
+		return refuse(code, true, fmt.Errorf("the queue returned %v: %s", code, result.GetDetail()))
 	}
 }
 

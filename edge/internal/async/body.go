@@ -73,7 +73,7 @@ func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *st
 	default:
 		d.opts.Log.Warn("request aborted: reading the stored body failed",
 			"call", a.id.String(), "fn", a.grant.GetFunction(), "err", err)
-		return "the stored body could not be read to its end", true
+		return "the stored body could not be read completely", true
 	}
 }
 

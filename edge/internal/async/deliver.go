@@ -228,7 +228,7 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 	}
 	firstMessage, err := stream.Receive()
 	if err != nil {
-		return fmt.Errorf("waiting for the welcome of %s: %w", node, err)
+		return fmt.Errorf("waiting for the welcome message from %s: %w", node, err)
 	}
 	handshakeTimer.Stop()
 	if firstMessage.GetNotLeader() != nil {
@@ -266,7 +266,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 	defer d.mu.Unlock()
 	for _, a := range d.heldAttempts {
 		if a.isPayloadIncomplete() {
-			d.setResultLocked(a, notAttemptedResult(a, "the stream broke while the request came"))
+			d.setResultLocked(a, notAttemptedResult(a, "the queue stream was interrupted while receiving the request"))
 		}
 	}
 	d.unsentResults, d.resultsToResend = nil, nil // all results are sent again
@@ -420,7 +420,7 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 	drained := d.drained
 	for _, a := range d.heldAttempts {
 		if a.isPayloadIncomplete() {
-			d.setResultLocked(a, notAttemptedResult(a, "the edge takes no more calls"))
+			d.setResultLocked(a, notAttemptedResult(a, "the edge is not accepting calls"))
 		}
 	}
 	if len(d.heldAttempts) == 0 {
@@ -460,7 +460,7 @@ func (d *Deliverer) closeSession(ctx context.Context) {
 		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}},
 	})
 	if err != nil {
-		d.opts.Log.Warn("closing the session with the queue", "session", session, "err", err)
+		d.opts.Log.Warn("closing the queue session failed", "session", session, "err", err)
 	}
 }
 

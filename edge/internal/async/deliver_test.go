@@ -149,8 +149,8 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 		{"/302", outcomeResponded, 302, function.ExplainUnsuccessfulStatus("DefaultAsync", 302, "/elsewhere")},
 		{"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
 		{"/broken-body", outcomeResponded, 200, ""},
-		{"/cut", outcomeNoResponse, 0, "the function closed the connection without an answer"},
-		{"/hang", outcomeNoResponse, 0, "no answer within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
+		{"/cut", outcomeNoResponse, 0, "the function closed the connection without a response"},
+		{"/hang", outcomeNoResponse, 0, "no response within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
 	} {
 		grant := newGrant(t, uint64(i+1), postRequest(c.path))
 		if c.path == "/hang" {
@@ -189,7 +189,7 @@ func TestAttemptIsReleasedWhenBusyReplicaBecomesUnready(t *testing.T) {
 	})
 	edge.setReplica(fullBacklogListener.Addr().String(), wire.ReplicaState_REPLICA_STATE_STARTING)
 	checkResult(t, stream.awaitResult(), grant, outcomeReleased, 0,
-		"the replica was busy, and ceased to be ready before it took the connection")
+		"the replica was busy and became unready before it accepted the connection")
 }
 
 func TestUndeliverableGrantsAreRejected(t *testing.T) {
@@ -198,7 +198,7 @@ func TestUndeliverableGrantsAreRejected(t *testing.T) {
 	edge := startEdge(t, queue)
 	edge.setReplica("127.0.0.1:9", wire.ReplicaState_REPLICA_STATE_DRAINING)
 	stream := queue.nextStream().sendWelcome(1)
-	const unavailable = "the replica takes no calls as this edge sees it"
+	const unavailable = "the replica is not ready according to this edge"
 
 	drainingReplicaGrant := newGrant(t, 1, postRequest("/"))
 	stream.sendGrant(drainingReplicaGrant)
@@ -218,7 +218,7 @@ func TestUndeliverableGrantsAreRejected(t *testing.T) {
 	oversizedGrant.Size = wire.MaxPayload + 1
 	stream.sendGrant(oversizedGrant)
 	checkResult(t, stream.awaitResult(), oversizedGrant, outcomeNoResponse, 0,
-		"the stored request is larger than an edge takes")
+		"the stored request exceeds the edge's size limit")
 
 	corruptGrant := newGrant(t, 5, postRequest("/"))
 	corruptGrant.Payload, corruptGrant.Size = []byte{0xff}, 1
@@ -384,7 +384,7 @@ func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 
 	grant = sendGrantWithFirstChunk(2)
 	sendFrame(2, wire.MaxFrame+1, wire.MaxFrame+10)
-	checkResult(t, stream.awaitResult(), grant, outcomeReleased, 0, "the pieces of the request do not fit together")
+	checkResult(t, stream.awaitResult(), grant, outcomeReleased, 0, "the request's frames are inconsistent")
 
 	grant = sendGrantWithFirstChunk(3)
 	// Two attempts are held: fence 2, whose result is not acknowledged, and fence 3, whose payload is still
@@ -394,7 +394,7 @@ func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 	stream = queue.nextStream().sendWelcome(1)
 	for {
 		if r := stream.awaitResult(); r.GetFence() == 3 {
-			checkResult(t, r, grant, outcomeReleased, 0, "the stream broke while the request came")
+			checkResult(t, r, grant, outcomeReleased, 0, "the queue stream was interrupted while receiving the request")
 			break
 		}
 	}
@@ -436,7 +436,7 @@ func TestEdgeWithZeroCapacityKeepsSession(t *testing.T) {
 	stream.sendWelcome(1)
 	grant := newGrant(t, 1, postRequest("/"))
 	stream.sendGrant(grant)
-	checkResult(t, stream.awaitResult(), grant, outcomeReleased, 0, "the edge takes no more calls")
+	checkResult(t, stream.awaitResult(), grant, outcomeReleased, 0, "the edge is not accepting calls")
 	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 && !h.GetListed() })
 }
 
@@ -482,7 +482,7 @@ func TestDrainFinishesAttemptsThenClosesSession(t *testing.T) {
 	}
 	lateGrant := newGrant(t, 2, postRequest("/"))
 	stream.sendGrant(lateGrant)
-	checkResult(t, stream.awaitResult(), lateGrant, outcomeReleased, 0, "the edge takes no more calls")
+	checkResult(t, stream.awaitResult(), lateGrant, outcomeReleased, 0, "the edge is not accepting calls")
 	close(unblock)
 	r := stream.awaitResult()
 	checkResult(t, r, grant, outcomeResponded, 200, "")
@@ -554,7 +554,7 @@ func TestGrantForAnotherWorkloadIsReleased(t *testing.T) {
 	otherWorkloadGrant.Workload = "f.x"
 	stream.sendGrant(otherWorkloadGrant)
 	checkResult(t, stream.awaitResult(), otherWorkloadGrant, outcomeReleased, 0,
-		"the function is another workload as this edge sees it")
+		"the function belongs to a different workload according to this edge")
 
 	sameWorkloadGrant := newGrant(t, 2, postRequest("/"))
 	sameWorkloadGrant.Workload = "f.y"

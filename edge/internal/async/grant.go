@@ -62,16 +62,16 @@ func (d *Deliverer) acceptGrantLocked(grant *wire.Grant) {
 	}
 	switch {
 	case d.draining || d.opts.MaxAttempts == 0:
-		d.rejectGrantLocked(notAttemptedResult(a, "the edge takes no more calls"))
+		d.rejectGrantLocked(notAttemptedResult(a, "the edge is not accepting calls"))
 		return
 	case len(d.heldAttempts) >= 2*int(d.opts.MaxAttempts): // the leader is ignoring our capacity
-		d.rejectGrantLocked(notAttemptedResult(a, "the edge holds too many calls"))
+		d.rejectGrantLocked(notAttemptedResult(a, "the edge has too many attempts in progress"))
 		return
 	// The request is too large. A streamed body may exceed wire.MaxPayload by the memory reserved for
 	// streaming.
 	case a.payloadSize > wire.MaxPayload+streamedBodyMemoryBytes ||
 		a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
-		d.rejectGrantLocked(noResponseResult(a, "the stored request is larger than an edge takes"))
+		d.rejectGrantLocked(noResponseResult(a, "the stored request exceeds the edge's size limit"))
 		return
 	}
 	a.deadline = time.Now().Add(attemptTimeout(grant))
@@ -97,7 +97,7 @@ func (d *Deliverer) handleGrantFrame(frame *wire.GrantFrame) {
 	}
 	if frame.GetOffset() != uint64(len(a.partialPayload)) ||
 		int64(len(a.partialPayload)+len(frame.GetData())) > a.payloadSize {
-		d.setResultLocked(a, notAttemptedResult(a, "the pieces of the request do not fit together"))
+		d.setResultLocked(a, notAttemptedResult(a, "the request's frames are inconsistent"))
 		return
 	}
 	a.partialPayload = append(a.partialPayload, frame.GetData()...)

@@ -48,14 +48,14 @@ func (d *Deliverer) runAttempt(
 	grant := a.grant
 	lease, ok := d.leaseReplica(ctx, grant.GetFunction(), grant.GetReplica())
 	if !ok {
-		return notAttemptedResult(a, "the replica takes no calls as this edge sees it")
+		return notAttemptedResult(a, "the replica is not ready according to this edge")
 	}
 	defer lease.End()
 	// Just after the set of watched namespaces has changed, the function name may refer to a different
 	// Kubernetes workload on this edge than it did when the call was accepted.
 	acceptedWorkload, currentWorkload := grant.GetWorkload(), lease.Function.Record().GetWorkload()
 	if acceptedWorkload != "" && currentWorkload != "" && acceptedWorkload != currentWorkload {
-		return notAttemptedResult(a, "the function is another workload as this edge sees it")
+		return notAttemptedResult(a, "the function belongs to a different workload according to this edge")
 	}
 	var request wire.StoredRequest
 	if err := proto.Unmarshal(payload, &request); err != nil {
@@ -106,11 +106,11 @@ func (d *Deliverer) sendRequest(
 			lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		}
 		if message.IsDialError(err) && lease.Function.HasWorkers() {
-			return notAttemptedResult(a, "the worker has left its edge, or cannot be reached")
+			return notAttemptedResult(a, "the worker has disconnected or is unreachable")
 		}
 		if dialErr, ok := errors.AsType[*upstream.DialError](err); ok && dialErr.Timeout() && !lease.Usable() {
 			// A single-threaded server may be too busy to answer its health checks as well.
-			return notAttemptedResult(a, "the replica was busy, and ceased to be ready before it took the connection")
+			return notAttemptedResult(a, "the replica was busy and became unready before it accepted the connection")
 		}
 		if errors.Is(context.Cause(ctx), errStopped) {
 			return noResponseResult(a, errStopped.Error())
@@ -128,7 +128,8 @@ func (d *Deliverer) sendRequest(
 	if resp.Stored != nil {
 		result.Answer, err = proto.Marshal(resp.Stored)
 		if err != nil { // a header is not valid UTF-8, so keep only the status
-			result.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: result.GetStatus(), Omitted: "its headers are no text"})
+			result.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: result.GetStatus(), Omitted: "its headers are not " +
+				"valid text"})
 		}
 	}
 	return result

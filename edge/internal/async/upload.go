@@ -78,7 +78,7 @@ func (u *Uploader) Enqueue(
 	case len(payload) > wire.MaxFrame:
 		return "", &EnqueueError{
 			id: id, code: wire.Code_CODE_TOO_LARGE,
-			err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(payload), wire.MaxFrame),
+			err: fmt.Errorf("the request without its body is %d bytes, over the limit of %d", len(payload), wire.MaxFrame),
 		}
 	}
 	session, err := u.awaitSession(ctx)
@@ -110,7 +110,7 @@ func (u *Uploader) Enqueue(
 }
 
 // ErrQueueFull means that the queue has no space for the next part of a file.
-var ErrQueueFull = errors.New("the queue has no room for the file")
+var ErrQueueFull = errors.New("the queue has no space for the file")
 
 // UploadFile uploads body in parts and then calls createFile, which must tell the queue to create the file
 // from them. Parts that remain unused are dropped. If needsHash is set, the upload includes the SHA-256 of
@@ -259,7 +259,7 @@ func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, 
 		}
 		switch {
 		case err == nil:
-			refusal.err = fmt.Errorf("part %d of the body: the queue answered %v: %s", partNumber, code, result.GetDetail())
+			refusal.err = fmt.Errorf("part %d of the body: the queue returned %v: %s", partNumber, code, result.GetDetail())
 			if code == wire.Code_CODE_FULL {
 				refusal.code = code
 			}

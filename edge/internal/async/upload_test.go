@@ -327,7 +327,7 @@ func TestCorruptOrTruncatedBodyAbortsRequest(t *testing.T) {
 		errChecksum.Error(): func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
 			return errors.Join(send(corrupted[:wire.PartSize]), send(corrupted[wire.PartSize:]))
 		},
-		"the stored body could not be read to its end": func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
+		"the stored body could not be read completely": func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
 			return errors.Join(send(sent[:wire.PartSize]), connect.NewError(connect.CodeNotFound, errFake))
 		},
 	} {

@@ -244,7 +244,8 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "Too many upgraded connections",
 			RetryAfter: 5 * time.Second,
-			Detail:     "As many connections are upgraded (WebSocket and the like) as this edge allows (EDGE_MAX_UPGRADED).",
+			Detail: "This edge has reached its limit of upgraded connections, such as WebSockets (EDGE_MAX_UPGRADED). " +
+				"Retry later.",
 		})
 	}
 	return false

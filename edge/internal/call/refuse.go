@@ -31,7 +31,7 @@ func (h *Handler) writeNoReplicaError(
 	w http.ResponseWriter, info *httpapi.RequestInfo, waitDuration time.Duration, err error,
 ) {
 	f := info.Function
-	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
+	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica ready"}
 	remainingStartTime, hasEstimate := h.Waker.EstimateRemaining(f)
 	retryAfter := func(fallback time.Duration) time.Duration {
 		if hasEstimate {
@@ -46,23 +46,23 @@ func (h *Handler) writeNoReplicaError(
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	case errors.Is(err, quota.ErrCallerLimit):
-		httpapi.RefuseOverQuota(w, "requests that wait for a replica")
+		httpapi.RefuseOverQuota(w, "requests waiting for a replica")
 		return
 	case errors.Is(err, replica.ErrTooManyPending):
-		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retryAfter(time.Second)
-		p.Detail = "As many requests as may wait for a replica of " + f.Name() +
-			" do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
+		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many pending requests", retryAfter(time.Second)
+		p.Detail = "Too many requests are waiting for a replica of " + f.Name() + " (EDGE_PARKED_PER_FUNCTION, " +
+			"EDGE_PARKED_TOTAL). Retry later."
 	case errors.Is(err, replica.ErrPaused):
 		info.ExpectedUnavailable = true
 		p = httpapi.PausedProblem(f, info)
 	case errors.Is(err, replica.ErrInvalidConfig):
-		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
-		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() +
-			" names each key and what was expected."
+		p.Type, p.Title = "urn:slimfaas:broken-function", "Invalid function configuration"
+		p.Detail = f.Name() + " cannot start because its annotations are invalid. GET /explain/" + f.Name() + " lists each " +
+			"invalid annotation and the expected value."
 	case errors.Is(err, replica.ErrCrashLoop):
-		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
-		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
-			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
+		p.Title, p.RetryAfter = "Function fails to start", crashRetryAfter
+		p.Detail = f.Name() + " crashed or timed out on each of its recent starts. SlimFaas keeps restarting it; send " +
+			"Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
 		if info.Caller.IsInternal {
 			p.Detail += f.Diagnosis()
 		}
@@ -77,11 +77,11 @@ func (h *Handler) writeNoReplicaError(
 			timeoutSource = "?wait="
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + waitDuration.String() + " (" + timeoutSource +
-			"). GET /explain/" + f.Name() + " says what is awaited."
+			"). GET /explain/" + f.Name() + " shows what it is waiting for."
 		if info.Caller.IsInternal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {
-				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + ", not ready yet."
+				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + " (not ready yet)."
 			}
 		}
 	}
@@ -98,10 +98,10 @@ const headerAsleep = "SlimFaas-Asleep"
 func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	// status is the success status for an uptime monitor, or 0 for any other request.
 	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
-	title, message := "The function sleeps", " sleeps, and starts when it is called.\n"
+	title, message := "Function is asleep", " is asleep and starts when it is called.\n"
 	// Wanted is the desired number of replicas.
 	if f.Record().GetWanted() > 0 {
-		title, message = "The function is not ready yet", " is starting.\n"
+		title, message = "Function is not ready yet", " is starting.\n"
 	}
 	if status == 0 || !f.CanStart() {
 		problem.Write(w, problem.Problem{
@@ -127,10 +127,10 @@ func isReadyWithConcurrencyLimit(f *replica.Function) bool {
 
 func concurrencyLimitProblem(f *replica.Function) problem.Problem {
 	return problem.Problem{
-		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function has as many calls as it takes",
-		Detail: "No run slot of " + f.Name() +
-			" was free in time (SlimFaas/NumberParallelRequestSync, SlimFaas/NumberParallelRequestPerPodSync; " +
-			"the leader of the queue shares them out among the edges).",
+		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "Concurrency limit reached",
+		Detail: "The request timed out waiting for a free concurrency slot of " + f.Name() + ". Retry later, or raise " +
+			"SlimFaas/NumberParallelRequestSync or SlimFaas/NumberParallelRequestPerPodSync. Slots are assigned by the " +
+			"queue's leader, so also check that the queue is available.",
 		RetryAfter: time.Second,
 	}
 }

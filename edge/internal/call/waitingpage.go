@@ -44,7 +44,7 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 		{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"},
 	} {
 		if err := p.customTemplate.Execute(io.Discard, w); err != nil {
-			return p, fmt.Errorf("the template in EDGE_WAITING_PAGE_FILE asks for something that is not there: %w", err)
+			return p, fmt.Errorf("invalid template in EDGE_WAITING_PAGE_FILE: %w", err)
 		}
 	}
 	return p, nil
@@ -79,19 +79,20 @@ func (p WaitingPage) write(
 }
 
 func renderBuiltinPage(data WaitingPageData) string {
-	title, text := data.Function+" is waking", " was asleep and is waking."
+	title, text := data.Function+" is waking up", " was asleep and is waking up."
 	if data.Seconds > 0 {
-		text += fmt.Sprintf(" That takes about %d seconds.", data.Seconds)
+		text += fmt.Sprintf(" This usually takes about %d seconds.", data.Seconds)
 	}
 	if data.Fails {
-		title, text = data.Function+" does not start", " does not start. Whoever runs it has to look after it."
+		title, text = data.Function+" failed to start",
+			" failed to start. If this continues, contact the site's administrator."
 		if data.Reason != "" {
 			text += " " + data.Reason
 		}
 	}
-	return httpapi.HTMLPageStart(title, `<meta http-equiv="refresh" content="1">`) +
-		"<p><strong>" + html.EscapeString(data.Function) + "</strong>" + html.EscapeString(text) +
-		" This page loads again by itself.</p></body></html>\n"
+	return httpapi.HTMLPageStart(title, `<meta http-equiv="refresh" content="1">`) + "<p><strong>" +
+		html.EscapeString(data.Function) + "</strong>" + html.EscapeString(text) + " This page reloads " +
+		"automatically.</p></body></html>\n"
 }
 
 // startupGracePeriod is how long after a wake a function's errors are attributed to its startup. Many

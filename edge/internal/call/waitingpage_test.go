@@ -37,10 +37,10 @@ func TestWaitingPage(t *testing.T) {
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v", h)
 	}
-	if _, body := renderPage("<f>", 5600*time.Millisecond, false); !strings.Contains(body, "That takes about 6 seconds.") {
+	if _, body := renderPage("<f>", 5600*time.Millisecond, false); !strings.Contains(body, "This usually takes about 6 seconds.") {
 		t.Errorf("how long it takes: %s", body)
 	}
-	if _, body := renderPage("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") ||
+	if _, body := renderPage("bad", time.Minute, false); !strings.Contains(body, "</strong> failed to start.") ||
 		strings.Contains(body, "Crash") || strings.Contains(body, "takes") {
 		t.Errorf("page for an external caller: %s", body)
 	}

@@ -111,7 +111,7 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	lease, ok := d.fn.TryLeaseForEvent(d.replicaName)
 	if !ok {
-		d.result.Error = "the replica is not ready any more"
+		d.result.Error = "the replica is no longer ready"
 		return false
 	}
 	defer lease.End()
@@ -136,7 +136,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		lease.MarkResponded()
 		d.recordResponse(&resp)
 		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
-			d.result.Error = "the worker answers no ping, and its backlog of events is full"
+			d.result.Error = "the worker is not responding to pings, and its event backlog is full"
 		}
 		return slices.Contains(d.retryPolicy.retryableStatuses, uint32(resp.Status))
 	}
@@ -164,6 +164,6 @@ func (d *delivery) recordResponse(resp *message.Response) {
 	case resp.Status < 400:
 		d.result.Error = function.ExplainUnsuccessfulStatus("DefaultPublish", resp.Status, resp.Redirect)
 	default:
-		d.result.Error = "the function answered an error"
+		d.result.Error = "the function responded with an error"
 	}
 }

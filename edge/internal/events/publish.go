@@ -85,7 +85,7 @@ func NewPublisher(opts Options) *Publisher {
 }
 
 // errClosed means that the edge is shutting down and accepts no more events.
-var errClosed = errors.New("the edge is stopping")
+var errClosed = errors.New("the edge is shutting down")
 
 // Publish starts the delivery of an event. permitted is false if the event has no subscriber that the caller
 // may reach. The report arrives when all deliveries have finished, ordered by function and replica.
@@ -255,7 +255,8 @@ func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
 	default:
 		p.eventCounts.failed.Add(1)
 		firstFailure := failed[0]
-		p.opts.Log.Info("event not delivered everywhere", "event", event, "replicas", len(results), "failed", len(failed),
+		p.opts.Log.Info(
+			"event not delivered to all replicas", "event", event, "replicas", len(results), "failed", len(failed),
 			"fn", firstFailure.Function, "replica", firstFailure.Replica, "status", firstFailure.Status,
 			"tries", firstFailure.Tries, "reason", firstFailure.Error)
 	}

@@ -210,9 +210,9 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 		status, tries uint32
 		reason        string
 	}{
-		{200, 2, ""}, {503, 3, "the function answered an error"}, {404, 1, "the function answered an error"},
-		{0, 3, "the function closed the connection without an answer"},
-		{0, 1, "no answer within 1s (DefaultPublish.HttpTimeout of SlimFaas/Configuration)"}, {200, 1, ""},
+		{200, 2, ""}, {503, 3, "the function responded with an error"}, {404, 1, "the function responded with an error"},
+		{0, 3, "the function closed the connection without a response"},
+		{0, 1, "no response within 1s (DefaultPublish.HttpTimeout of SlimFaas/Configuration)"}, {200, 1, ""},
 		{302, 1, function.ExplainUnsuccessfulStatus("DefaultPublish", 302, "")}, {303, 1, ""}, {409, 1, ""},
 	} {
 		if r := got[i]; r.Status != want.status || r.Tries != want.tries || r.Error != want.reason {
@@ -266,7 +266,7 @@ func TestDrainingReplicaIsNotRetried(t *testing.T) {
 	})
 	report, _ := fx.mustPublish("e", false)
 	got := (<-report)[0]
-	if calls.Load() != 1 || got.Tries != 1 || got.Status != 503 || got.Error != "the replica is not ready any more" {
+	if calls.Load() != 1 || got.Tries != 1 || got.Status != 503 || got.Error != "the replica is no longer ready" {
 		t.Errorf("%d calls, %v", calls.Load(), got)
 	}
 	f, _ := fx.functions.Get("f")

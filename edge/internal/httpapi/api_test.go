@@ -460,11 +460,11 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 		t.Error("a browser cannot read our refusals")
 	}
 	if w := doRequest(public, externalPeer, "POST", "/function/fibonacci/x", "Content-Length: 101"); w.Code != 413 ||
-		!strings.Contains(w.Body.String(), "100 bytes here (EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize") {
+		!strings.Contains(w.Body.String(), "100 bytes (EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the limit: %d %s", w.Code, w.Body)
 	}
 	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 201"); w.Code != 413 ||
-		!strings.Contains(w.Body.String(), "200 bytes here (SlimFaas/MaxBodySize") {
+		!strings.Contains(w.Body.String(), "200 bytes (SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the function's limit: %d %s", w.Code, w.Body)
 	}
 	if len(fx.syncCalls) != 0 {

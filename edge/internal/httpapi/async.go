@@ -171,14 +171,14 @@ func (a AsyncRoutes) submitLargeBody(
 	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
 	if errors.Is(err, message.ErrCallerQuota) {
 		body.CloseConnAfterResponse()
-		RefuseOverQuota(w, "bodies over 1 MiB being taken")
+		RefuseOverQuota(w, "concurrent uploads over 1 MiB")
 		return
 	}
 	if err != nil {
 		body.CloseConnAfterResponse()
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"This edge is taking as many bodies over 1 MiB as it may at one time (EDGE_ASYNC_UPLOADS). "+
-				"Nothing was done with this one; send it again.")
+			"This edge has reached its limit of concurrent uploads over 1 MiB (EDGE_ASYNC_UPLOADS). The request was not "+
+				"processed. Retry later.")
 		w.Header().Set(headerOutcome, "none")
 		p.Extra = map[string]any{"outcome": "none"}
 		problem.Write(w, p)
@@ -205,41 +205,44 @@ func (a AsyncRoutes) submitLargeBody(
 func (a AsyncRoutes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempotencyKey bool) {
 	var enqueueErr EnqueueError
 	if !errors.As(err, &enqueueErr) {
-		a.Log.Error("accepting a call", "err", err)
+		a.Log.Error("enqueuing an async call failed", "err", err)
 		problem.Write(w,
-			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
+			problem.FromCode(wire.Code_CODE_INTERNAL,
+				"The call was not enqueued because of an internal error. Check the edge's log."))
 		return
 	}
 	code, outcome := enqueueErr.Code(), "none"
-	detail := "Nothing was enqueued: the queue has no majority or cannot be reached. Send the call again."
+	detail := "The call was not enqueued: the queue is unreachable or has no quorum. Retry the request."
 	switch {
 	case enqueueErr.OutcomeUnknown():
 		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
-		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" +
-			enqueueErr.ID() + " tells; sending it again may run it twice."
+		detail = "The queue did not confirm the call, so it may or may not be enqueued. Check GET /async-calls/" +
+			enqueueErr.ID() + " before you retry, or the call may run twice."
 		if hasIdempotencyKey {
-			detail = "The call was handed to the queue, and whether it is enqueued is not known. " +
-				"Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
+			detail = "The queue did not confirm the call, so it may or may not be enqueued. Retry with the same " +
+				message.HeaderIdempotencyKey + ", and it will be enqueued only once."
 		}
 		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
 	case code == wire.Code_CODE_FULL:
 		detail = queueFullDetail(enqueueErr, hasIdempotencyKey)
 	case code == wire.Code_CODE_TOO_LARGE:
-		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a " +
-			"body of up to 1 MiB, 256 KiB beside a larger one)."
+		detail = "The call was not enqueued: its URL and headers are too large. The limit is 64 KiB with a body of up to 1 " +
+			"MiB, and 256 KiB with a larger body."
 	case code == wire.Code_CODE_CONFLICT:
 		w.Header().Set(headerOutcome, outcome)
 		problem.Write(w, problem.Problem{
-			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
+			Type: "urn:slimfaas:idempotency-key-reused", Title: "Idempotency key reused",
 			Status: http.StatusUnprocessableEntity, Extra: map[string]any{"outcome": outcome},
-			Detail: "Nothing was enqueued: within the last 24 h you sent this function another request (method, path, query, " +
-				"content type or body differ) with this " + message.HeaderIdempotencyKey + ". Use a new key for a new request.",
+			Detail: "The call was not enqueued: in the last 24 hours, this function received a different request (method, " +
+				"path, query, content type or body) with the same " + message.HeaderIdempotencyKey + ". Use a new key for each " +
+				"new request.",
 		})
 		return
 	case code != wire.Code_CODE_UNAVAILABLE:
 		a.warnings.warn(a.Log, "queue rejected an async call as invalid", err)
 		code, detail = wire.Code_CODE_INTERNAL,
-			"Nothing was enqueued: the queue did not understand this edge. Are both of the same release?"
+			"The call was not enqueued: the queue rejected this edge's request as invalid. Check that the edges and the queue "+
+				"nodes run the same version."
 	}
 	if code == wire.Code_CODE_UNKNOWN || code == wire.Code_CODE_UNAVAILABLE {
 		a.warnings.warn(a.Log, "async calls are not being accepted", err)
@@ -268,7 +271,7 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 	if err != nil {
 		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"The queue did not confirm the callback. Send it again; a second one changes nothing."))
+			"The queue did not confirm the callback. It is safe to send it again."))
 		return
 	}
 	switch code := result.GetCode(); code {
@@ -277,7 +280,7 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 		a.Log.Warn("callback refused", "call", id.String(), "fn", info.Function.Name(), "code", code.String(),
 			"detail", result.GetDetail())
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"The queue did not record the callback. Send it again; a second one changes nothing."))
+			"The queue did not record the callback. It is safe to send it again."))
 	default: // recorded, or ignored because the call is unknown, finished or belongs to another function
 		w.WriteHeader(http.StatusOK)
 	}
@@ -303,8 +306,8 @@ func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
-		routes.Log.Warn("reading a call", "call", id.String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
+		routes.Log.Warn("reading an async call failed", "call", id.String(), "err", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not respond. Retry the request."))
 		return
 	}
 	call := response.GetCall()

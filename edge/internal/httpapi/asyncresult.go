@@ -39,8 +39,8 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 	result, err := routes.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id[:]}}})
 	if err != nil {
 		routes.Log.Warn("call not cancelled", "call", id.String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. GET /async-calls/"+
-			id.String()+" tells whether the call is cancelled; asking again does no harm."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm the cancellation. It is "+
+			"safe to retry, and GET /async-calls/"+id.String()+" shows the call's state."))
 		return
 	}
 	switch code := result.GetCode(); code {
@@ -50,13 +50,14 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 	case wire.Code_CODE_CONFLICT:
 		problem.Write(w,
-			problem.FromCode(code, "The call runs at this moment, awaits its callback, or has ended. "+
-				"It can be cancelled before its first try and between two."))
+			problem.FromCode(code, "The call is running, waiting for its callback, or finished. A call can be cancelled only "+
+				"before its first attempt or between attempts."))
 	default:
 		routes.Log.Error("queue rejected a cancellation as invalid",
 			"call", id.String(), "code", code.String(), "detail", result.GetDetail())
 		problem.Write(w,
-			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not cancelled; the reason is in the log of this edge."))
+			problem.FromCode(wire.Code_CODE_INTERNAL,
+				"The call was not cancelled because of an internal error. Check the edge's log."))
 	}
 }
 
@@ -66,8 +67,8 @@ func (a AsyncRoutes) writeReadErrorOrAbort(w http.ResponseWriter, r *http.Reques
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the caller has gone
 	}
-	a.Log.Warn("reading a call", "call", id.String(), "err", err)
-	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
+	a.Log.Warn("reading an async call failed", "call", id.String(), "err", err)
+	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not respond. Retry the request."))
 }
 
 // serveCallResult serves GET /async-calls/{id}/result with the function's stored response.
@@ -94,18 +95,18 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 	}
 	switch {
 	case call.GetFinishedUnixMs() == 0:
-		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not ended yet: it is "+
-			callview.States[call.GetState()]+". GET /async-calls/"+id.String()+"?wait=60s answers when it has."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not finished: its state is "+
+			callview.States[call.GetState()]+". Use GET /async-calls/"+id.String()+"?wait=60s to wait for it."))
 	// The Answer field holds the function's response as an encoded wire.StoredAnswer.
 	case len(response.GetAnswer()) == 0:
-		writeNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, "+
-			"the time it asked for is over, or the function never answered.")
+		writeNoResult(w, "No response is stored for this call: it was sent without SlimFaas-Keep-Result, the result has "+
+			"expired, or the function never responded.")
 	default:
 		var storedResponse wire.StoredAnswer
 		if err := proto.Unmarshal(response.GetAnswer(), &storedResponse); err != nil {
 			routes.Log.Error("stored response cannot be decoded", "call", id.String(), "err", err)
 			problem.Write(w,
-				problem.FromCode(wire.Code_CODE_INTERNAL, "The kept answer cannot be read; the reason is in the log of this edge."))
+				problem.FromCode(wire.Code_CODE_INTERNAL, "The stored response cannot be read. Check the edge's log."))
 			return
 		}
 		writeStoredResponse(w, &storedResponse, info.OnInternalListener)
@@ -113,7 +114,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 }
 
 func writeNoResult(w http.ResponseWriter, detail string) {
-	Refuse(w, validate.Refusal{Status: http.StatusNotFound, Type: "no-result", Title: "No result is kept", Detail: detail})
+	Refuse(w, validate.Refusal{Status: http.StatusNotFound, Type: "no-result", Title: "No result stored", Detail: detail})
 }
 
 // writeStoredResponse replays the function's stored response. On the internal listener it adds a sandboxing
@@ -121,8 +122,8 @@ func writeNoResult(w http.ResponseWriter, detail string) {
 // could use the operator routes.
 func writeStoredResponse(w http.ResponseWriter, storedResponse *wire.StoredAnswer, onInternalListener bool) {
 	if omissionReason := storedResponse.GetOmitted(); omissionReason != "" {
-		writeNoResult(w, "The function answered "+strconv.Itoa(int(storedResponse.GetStatus()))+
-			", and the body of that answer was not kept: "+omissionReason+".")
+		writeNoResult(w, "The function responded with status "+strconv.Itoa(int(storedResponse.GetStatus()))+", but "+
+			"the response body was not stored: "+omissionReason+".")
 		return
 	}
 	h := w.Header()

@@ -166,14 +166,15 @@ func (a *API) checkAPIKey(w http.ResponseWriter, info *RequestInfo, f *replica.F
 // not grant access to the function.
 func refuseAPIKey(w http.ResponseWriter, keyIsKnown bool) {
 	p := problem.Problem{
-		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
-		Detail: "Show one in the header SlimFaas-Api-Key, or as Authorization: Bearer. " +
-			"Keys are given by whoever runs this SlimFaas (EDGE_API_KEYS_FILE).",
+		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "API key required",
+		Detail: "Send an API key in the SlimFaas-Api-Key header or as Authorization: Bearer. The operator of this " +
+			"installation issues keys (EDGE_API_KEYS_FILE).",
 	}
 	switch {
 	case keyIsKnown:
-		p.Status, p.Type, p.Title = http.StatusForbidden, "urn:slimfaas:key-not-for-this", "The key does not open this"
-		p.Detail = "The function is for holders of other keys (SlimFaas/RequireKey)."
+		p.Status, p.Type, p.Title = http.StatusForbidden, "urn:slimfaas:key-not-for-this", "API key not authorized"
+		p.Detail = "This API key may not call the function. Use a key whose name is listed in the function's " +
+			"SlimFaas/RequireKey annotation."
 	default:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
 	}

@@ -59,13 +59,13 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 	case errors.Is(err, message.ErrBudgetExhausted):
 		refuseOverBudget(w)
 	case errors.Is(err, message.ErrCallerQuota):
-		RefuseOverQuota(w, "requests being taken")
+		RefuseOverQuota(w, "buffered requests")
 	case r.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the caller has gone
 	default:
 		Refuse(w, validate.Refusal{
 			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request",
-			Detail: "The body broke off or came too slowly; nothing was done with it.",
+			Detail: "The request body was incomplete or arrived too slowly. The request was not processed.",
 		})
 	}
 }
@@ -73,7 +73,8 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 // refuseOverBudget refuses a request because the edge's memory budget for request bodies is exhausted.
 func refuseOverBudget(w http.ResponseWriter) {
 	p := problem.FromCode(wire.Code_CODE_FULL,
-		"This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
+		"This edge has reached its limit of buffered requests (EDGE_ASYNC_TAKING, EDGE_ASYNC_TAKING_BYTES). The request "+
+			"was not processed. Retry later.")
 	w.Header().Set(headerOutcome, "none")
 	p.Extra = map[string]any{"outcome": "none"}
 	problem.Write(w, p)

@@ -68,9 +68,9 @@ func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.Ca
 		return true
 	}
 	Refuse(w, validate.Refusal{
-		Status: http.StatusForbidden, Type: "key-required", Title: "A key is required for such a delay",
-		Detail: "Without a key SlimFaas-Delay is at most " + a.MaxKeylessDelay.Round(time.Second).String() +
-			" (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
+		Status: http.StatusForbidden, Type: "key-required", Title: "API key required for this delay",
+		Detail: "Without an API key, SlimFaas-Delay is limited to " + a.MaxKeylessDelay.Round(time.Second).String() + " " +
+			"(EDGE_KEYLESS_MAX_DELAY). Send a key in the SlimFaas-Api-Key header or as Authorization: Bearer.",
 	})
 	return false
 }
@@ -87,13 +87,13 @@ func queueFullDetail(err error, hasIdempotencyKey bool) string {
 	text := "the queue is full"
 	switch {
 	case reason == wire.Reason_REASON_FUNCTION:
-		text = "the function has as much in the queue as one function may (QUEUE_SHARE_PERCENT)"
+		text = "the function has used its quota of the queue (QUEUE_SHARE_PERCENT)"
 	case reason == wire.Reason_REASON_OUTSIDE:
-		text = "callers without a key have as much in the queue as they may together (QUEUE_SHARE_PERCENT)"
+		text = "callers without an API key have used their shared quota of the queue (QUEUE_SHARE_PERCENT)"
 	case hasIdempotencyKey:
-		text = "the queue is full, or remembers as many idempotency keys as it may"
+		text = "the queue is full or has reached its limit of idempotency keys"
 	}
-	text = "Nothing was enqueued: " + text + ". Send the call again later"
+	text = "The call was not enqueued: " + text + ". Retry later"
 	if hasIdempotencyKey {
 		text += ", or without " + message.HeaderIdempotencyKey
 	}

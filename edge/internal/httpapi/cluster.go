@@ -49,9 +49,9 @@ func (o OperatorRoutes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	membership, err := o.FetchQueueMembers(ctx)
 	if err != nil {
-		o.Log.Warn("reading the cluster", "err", err)
+		o.Log.Warn("reading the cluster status failed", "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"No queue node answered. Sync calls to replicas that run go on without the queue."))
+			"No queue node responded. Check that the queue is running. Sync calls to running replicas are not affected."))
 		return
 	}
 	// The summary of the function table names the scaler that published it. On Kubernetes this is the only
@@ -75,7 +75,7 @@ func (o OperatorRoutes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	// unless it has ended or its edge has stopped responding (Vanished). Neither sessions nor locks can be
 	// read while the queue has no leader, but the member list is still useful then.
 	if state, err := o.FetchCoordinationState(ctx); err != nil {
-		o.Log.Warn("reading sessions and locks", "err", err)
+		o.Log.Warn("reading sessions and locks failed", "err", err)
 	} else {
 		status.Edges = []clusterEdge{}
 		for _, session := range state.GetSessions() {

@@ -115,14 +115,14 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 		return false
 	case !info.Caller.IsInternal: // allowed: a replica requested a namespace that trusts it
 	case !function.ValidName(requestedNamespace):
-		writeBadRequest(w, "namespace is the name of a namespace, such as team-a.")
+		writeBadRequest(w, "The namespace parameter must be a valid namespace name, such as team-a.")
 		return false
 	default:
 		info.dataNamespace, namespaceIsKnown = a.Functions.ResolveDataNamespace(requestedNamespace)
 	}
 	if !namespaceIsKnown {
-		data.WriteProblem(w, data.Unavailable("the function table does not tell the namespace of this request yet. "+
-			"The table tells when a function exists and the scalers run this release."))
+		data.WriteProblem(w, data.Unavailable("the namespace of this request is not known yet. Check that at least one "+
+			"function exists and that the scalers are upgraded."))
 	}
 	return namespaceIsKnown
 }
@@ -246,12 +246,12 @@ func (d DataRoutes) queryQueueLeader(
 }
 
 func (d DataRoutes) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
-	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
+	p := data.Unavailable("the queue is unreachable or has no quorum. Retry the request.")
 	switch {
 	case errors.Is(err, queueclient.ErrOutcomeUnknown):
 		p = data.OutcomeUnknown(request.GetIdempotencyKey() != "")
 	case errors.Is(err, queueclient.ErrFull):
-		p = data.Busy("too many writes wait for the queue. Send the write again.", time.Second)
+		p = data.Busy("too many writes are waiting for the queue. Retry later.", time.Second)
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
 		p = data.Unavailable(data.ReasonOutdatedQueue)
 	}
@@ -305,10 +305,12 @@ func refuseDataBody(w http.ResponseWriter, r *http.Request, info *RequestInfo, e
 	switch {
 	case errors.Is(err, message.ErrTooLarge) && dataTables[info.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
-			"A value may have %d bytes, and no setting raises this limit. POST /data/files takes up to EDGE_MAX_BODY_BYTES.",
+			"A value is limited to %d bytes, and this limit is fixed. For larger content, use POST /data/files, which accepts "+
+				"up to EDGE_MAX_BODY_BYTES.",
 			min(data.MaxValueBytes, info.bodyLimit.Bytes))))
 	case errors.Is(err, message.ErrBudgetExhausted):
-		data.WriteProblem(w, data.Busy("this edge holds as many requests about data as it may. Ask again.", time.Second))
+		data.WriteProblem(w, data.Busy(
+			"this edge has reached its limit of concurrent data requests. Retry later.", time.Second))
 	default:
 		refuseBody(w, r, err, info.bodyLimit)
 	}

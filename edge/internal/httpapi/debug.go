@@ -26,7 +26,7 @@ func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 			NowUnixSeconds *int64 `json:"NowUnixSeconds"`
 		}
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&body); err != nil {
-			writeDebugError(w, "the body is no JSON such as {\"query\":\"sum(foo)\",\"deployment\":\"shop\"}")
+			writeDebugError(w, "the body must be JSON such as {\"query\":\"sum(foo)\",\"deployment\":\"shop\"}")
 			return
 		}
 		if strings.TrimSpace(body.Query) == "" {
@@ -46,8 +46,9 @@ func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	case err != nil || !response.GetFound():
 		o.Log.Warn("metrics request to the scaler failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"No scaler that leads answered within "+scalerTimeout.String()+". It has the metrics, so ask again when one leads.")
-		p.Title = "No scaler leads"
+			"The leading scaler, which holds the metrics, did not respond within "+scalerTimeout.String()+". Check that a "+
+				"scaler is running, then retry.")
+		p.Title = "Scaler unavailable"
 		problem.Write(w, p)
 	// Problem is the scaler's reason for rejecting the query.
 	case response.GetProblem() != "":

@@ -89,8 +89,8 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 	defer cancel()
 	response, err := o.CallReader.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
 	if err != nil {
-		o.Log.Warn("reading a call", "call", id.String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
+		o.Log.Warn("reading an async call failed", "call", id.String(), "err", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not respond. Retry the request."))
 		return
 	}
 	call := response.GetCall()
@@ -105,7 +105,7 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 			request.GetHeaders(), request.GetBody(), "")
 		// A large body is stored separately from the request, so the call's size exceeds that of the request.
 		if call.GetSize() > uint64(len(raw)) {
-			details.Request.OmissionReason = "the body came in parts, and is not shown"
+			details.Request.OmissionReason = "the body was uploaded in parts and is not shown"
 		}
 		details.Method, details.Path = request.GetMethod(), joinPathAndQuery(request.GetPath(), request.GetQuery())
 	}
@@ -143,10 +143,10 @@ func newMessageJSON(startLine string, headers []*wire.Header, body []byte, omiss
 			}
 			body = body[:len(body)-1]
 		}
-		m.OmissionReason = fmt.Sprintf("this is the beginning of %d bytes", size)
+		m.OmissionReason = fmt.Sprintf("truncated; the full body is %d bytes", size)
 	}
 	if !utf8.Valid(body) {
-		m.OmissionReason = fmt.Sprintf("the body has %d bytes that are no text", size)
+		m.OmissionReason = fmt.Sprintf("binary body of %d bytes", size)
 		return m
 	}
 	m.Body = string(body)

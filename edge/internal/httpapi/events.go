@@ -75,7 +75,8 @@ func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *
 	switch {
 	case err != nil:
 		problem.Write(w,
-			problem.FromCode(wire.Code_CODE_UNAVAILABLE, "This edge is stopping; nothing was delivered. Publish again."))
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+				"This edge is shutting down, and the event was not delivered. Publish it again."))
 		return
 	case !permitted:
 		Refuse(w, validate.NotFound())

@@ -30,7 +30,7 @@ func selectFileRange(
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:range-not-satisfiable", Title: "Range not satisfiable", Status: status,
-			Detail: fmt.Sprintf("The file has %d bytes, and none of them is in the range.", size),
+			Detail: fmt.Sprintf("The requested range is outside the file, which is %d bytes long.", size),
 		})
 		return nil, byteRange, false
 	}

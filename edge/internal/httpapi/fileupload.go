@@ -19,7 +19,8 @@ func acquireTransferSlot(w http.ResponseWriter, info *RequestInfo, pool *quota.P
 	if pool.Take(info.QuotaKey(), 1) == nil {
 		return true
 	}
-	detail := "this edge moves as many files as it may, in all or for this caller (EDGE_FILE_TRANSFERS). Ask again."
+	detail := "this edge has reached its total or per-caller limit of concurrent file transfers (EDGE_FILE_TRANSFERS). " +
+		"Retry later."
 	data.WriteProblem(w, data.Busy(detail, time.Second))
 	return false
 }
@@ -80,11 +81,12 @@ func (d DataRoutes) streamUpload(
 	case errors.Is(err, async.ErrQueueFull):
 		if d.checkUploadWouldFit(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) {
 			// The file would fit now, so concurrent uploads had used up the space.
-			data.WriteProblem(w, data.Busy("other files took the room (QUEUE_STORE_BYTES). Send the file again.", time.Second))
+			data.WriteProblem(w, data.Busy(
+				"other uploads used the remaining storage (QUEUE_STORE_BYTES). Retry the upload.", time.Second))
 		}
 	case rejectedByQueue:
 		d.warnings.warn(d.Log, "queue rejected a part of a file", err)
-		data.WriteProblem(w, data.Unavailable("the queue did not take all parts of the file. Send the file again."))
+		data.WriteProblem(w, data.Unavailable("the queue did not accept all parts of the file. Retry the upload."))
 	default:
 		refuseDataBody(w, r, info, err)
 	}

@@ -44,10 +44,10 @@ type homeLink struct {
 }
 
 var homeLinks = []homeLink{
-	{"/status-functions", "the functions, as JSON"},
-	{"/metrics", "metrics, for Prometheus"},
-	{"/health", "whether this edge lives"},
-	{"/ready", "whether it should be sent requests"},
+	{"/status-functions", "function status, as JSON"},
+	{"/metrics", "Prometheus metrics"},
+	{"/health", "liveness check"},
+	{"/ready", "readiness check"},
 }
 
 // stateFromReplicaCounts returns "Ready", "Starting" or "Asleep", the states that every caller may see.
@@ -130,7 +130,7 @@ func (response homeResponse) renderHTML() string {
 	}
 	if len(response.Functions) == 0 {
 		b.WriteString(
-			"<p>There is no function yet: give a deployment the annotation <code>SlimFaas/Function: \"true\"</code>.</p>\n")
+			"<p>No functions yet. To add one, annotate a deployment with <code>SlimFaas/Function: \"true\"</code>.</p>\n")
 	} else {
 		b.WriteString("<table><tr><th>function<th>state<th>replicas<th>visibility<th>why</tr>\n")
 		for _, f := range response.Functions {
@@ -138,8 +138,8 @@ func (response homeResponse) renderHTML() string {
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,
 				html.EscapeString(f.Visibility), html.EscapeString(f.Reason))
 		}
-		b.WriteString("</table>\n<p>Call one at <code>/function/{name}/…</code>, " +
-			"queue a call at <code>/async-function/{name}/…</code>.</p>\n")
+		b.WriteString("</table>\n<p>Call a function at <code>/function/{name}/…</code>, or asynchronously at " +
+			"<code>/async-function/{name}/…</code>.</p>\n")
 	}
 	b.WriteString("<ul>")
 	for _, l := range response.Links {

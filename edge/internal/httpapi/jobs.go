@@ -78,8 +78,8 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 	if mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil ||
 		mediaType != "application/json" {
 		Refuse(w, validate.Refusal{
-			Status: http.StatusUnsupportedMediaType, Type: "not-json", Title: "The body has to be JSON",
-			Detail: "Send Content-Type: application/json, and a body such as " + example + ".",
+			Status: http.StatusUnsupportedMediaType, Type: "not-json", Title: "JSON body required",
+			Detail: "Send Content-Type: application/json and a body such as " + example + ".",
 		})
 		return nil, false
 	}
@@ -90,7 +90,7 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 		return nil, false
 	}
 	if err != nil {
-		writeBadRequest(w, "The body broke off; nothing was done with it.")
+		writeBadRequest(w, "The request body was incomplete. The request was not processed.")
 		return nil, false
 	}
 	return body, true
@@ -104,7 +104,8 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.ResultTTL != 0 {
-		writeBadRequest(w, "Of the headers for async calls a job knows Idempotency-Key only, one value of at most 200 bytes.")
+		writeBadRequest(w,
+			"Of the async call headers, jobs support only Idempotency-Key, with a single value of at most 200 bytes.")
 		return
 	}
 	id, err := callid.New()
@@ -129,10 +130,10 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 		j.writeQueueError(w, id.String(), err)
 	case result.GetCode() == wire.Code_CODE_CONFLICT:
 		problem.Write(w, problem.Problem{
-			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
+			Type: "urn:slimfaas:idempotency-key-reused", Title: "Idempotency key reused",
 			Status: http.StatusUnprocessableEntity,
-			Detail: "Nothing was started: within the last 24 h you sent another request for this job with this " +
-				"Idempotency-Key. Use a new key for a new request.",
+			Detail: "No run was started: in the last 24 hours, this job received a different request with the same " +
+				"Idempotency-Key. Use a new key for each new request.",
 		})
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "No run was started: "+result.GetDetail()+"."))
@@ -170,17 +171,17 @@ func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) 
 	if errors.Is(err, queueclient.ErrLeaderTooOld) {
 		problem.Write(w,
 			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-				"Nothing was done: a queue node runs an older release, which knows no jobs. "+
-					"They work when all queue nodes are upgraded."))
+				"Nothing was changed: a queue node runs an older release that does not support jobs. Upgrade all queue nodes."))
 		return
 	}
 	if id == "" || errors.Is(err, queueclient.ErrNotApplied) {
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"Nothing was done: the queue has no majority or cannot be reached. Ask again."))
+			"Nothing was changed: the queue is unreachable or has no quorum. Retry the request."))
 		return
 	}
 	p := problem.FromCode(wire.Code_CODE_UNKNOWN,
-		"The run was handed to the queue, and whether it is there is not known. GET /job/{name}/"+id+" tells.")
+		"The queue did not confirm the job run, so it may or may not exist. Check GET /job/{name}/"+id+" before you "+
+			"retry.")
 	p.Extra = map[string]any{"outcome": "unknown"}
 	w.Header()[message.HeaderCallID] = []string{id}
 	problem.Write(w, p)
@@ -334,7 +335,8 @@ func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info 
 		return
 	// Unavailable is the reason why this installation cannot run jobs, or empty if it can.
 	case response.GetUnavailable() != "":
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "There are no jobs: "+response.GetUnavailable()+"."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"Jobs are unavailable: "+response.GetUnavailable()+"."))
 		return
 	}
 	list := make([]jobStatus, 0, len(response.GetJobs()))
@@ -372,7 +374,8 @@ func (j JobRoutes) writeUnconfirmedDeletion(w http.ResponseWriter, err error) {
 		return
 	}
 	j.Log.Warn("job request to the queue failed", "err", err)
-	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The queue may have carried out the request. Asking again does no harm.")
+	p := problem.FromCode(wire.Code_CODE_UNKNOWN,
+		"The queue did not confirm the request, so it may or may not have been applied. It is safe to retry.")
 	p.Extra = map[string]any{"outcome": "unknown"}
 	problem.Write(w, p)
 }

@@ -18,7 +18,7 @@ func beginLongPoll(
 ) (wait time.Duration, release func(), ok bool) {
 	wait, ok = parseWait(info.Query)
 	if !ok {
-		writeBadRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		writeBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
 		return 0, nil, false
 	}
 	if wait == 0 {
@@ -26,7 +26,7 @@ func beginLongPoll(
 	}
 	switch err := slots.Take(info.QuotaKey(), 1); {
 	case errors.Is(err, quota.ErrCallerLimit):
-		RefuseOverQuota(w, "requests that wait for "+resourceName)
+		RefuseOverQuota(w, "requests waiting for "+resourceName)
 		return 0, nil, false
 	case err != nil:
 		return 0, func() {}, true // no free slot: respond at once, and the caller polls again

@@ -5,19 +5,18 @@ import "net/http"
 // notImplementedMessages maps the first path segment of each unimplemented route of SlimFaas for .NET to a message
 // that names an alternative.
 var notImplementedMessages = map[string]string{
-	"data": "Dead letters are at /dead-letters/{function} of the internal port. " +
-		"Durable streams of events are not built yet.",
-	"publish-stream": "Durable streams of events are not built yet. POST /publish-event/{event} reaches every replica " +
-		"that is ready, " +
-		"and POST /async-function/{function} is kept until it is done.",
-	"status-data-stream": "The stream of lists of data is not built yet. " +
-		"GET /data/sets and GET /data/files have the lists.",
-	"status-scaling-stream": "The stream of scaling decisions is not built yet. " +
-		"GET /explain/{function} of the internal port has the latest one.",
-	"status-log-sources": "The stream of all logs is not built yet. GET /logs/{function}?follow=true of the " +
-		"internal port shows what one function prints.",
-	"status-logs-stream": "The stream of all logs is not built yet. GET /logs/{function}?follow=true of the " +
-		"internal port shows what one function prints.",
+	"data": "Durable event streams are not implemented. Dead letters are at /dead-letters/{function} on the internal " +
+		"port.",
+	"publish-stream": "Durable event streams are not implemented. Use POST /publish-event/{event} to reach every ready " +
+		"replica, or POST /async-function/{function} for durable delivery.",
+	"status-data-stream": "The data status stream is not implemented. Use GET /data/sets and GET /data/files to list " +
+		"data.",
+	"status-scaling-stream": "The scaling status stream is not implemented. Use GET /explain/{function} on the internal " +
+		"port for the latest scaling decision.",
+	"status-log-sources": "The combined log stream is not implemented. Use GET /logs/{function}?follow=true on the " +
+		"internal port for one function's logs.",
+	"status-logs-stream": "The combined log stream is not implemented. Use GET /logs/{function}?follow=true on the " +
+		"internal port for one function's logs.",
 }
 
 func serveNotImplemented(w http.ResponseWriter, _ *http.Request, info *RequestInfo) {

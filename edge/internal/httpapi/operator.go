@@ -112,9 +112,10 @@ func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 			Refuse(w, validate.NotFound())
 			return
 		}
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+scalerTimeout.String()+
-			". What this edge knows itself is in Known; calls to replicas that run go on.")
-		p.Title = "No scaler leads"
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The leading scaler did not respond within "+
+			scalerTimeout.String()+". The Known field has this edge's view of the function. Calls to running replicas are "+
+			"not affected.")
+		p.Title = "Scaler unavailable"
 		if ok {
 			p.Extra = map[string]any{"Known": localFunctionStateOf(f)}
 		}
@@ -135,7 +136,7 @@ func (o OperatorRoutes) queryLeadingScaler(
 	defer cancel()
 	data, err := o.BusRequest(ctx, wire.SubjectExplain, request)
 	if err != nil {
-		return nil, fmt.Errorf("asking the scaler: %w", err)
+		return nil, fmt.Errorf("querying the scaler: %w", err)
 	}
 	response := &wire.ExplainResponse{}
 	if err := proto.Unmarshal(data, response); err != nil {

@@ -170,7 +170,7 @@ func TestDebug(t *testing.T) {
 	}
 	fx.metricsResponse = &wire.ExplainResponse{Found: true, Problem: "parse error"}
 	for body, want := range map[string]string{
-		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body is no JSON",
+		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body must be JSON",
 		`{"query":"sum("}`: "parse error",
 	} {
 		if w := eval(body); w.Code != 400 || !strings.HasPrefix(w.Body.String(), `{"error":"`+want) {
@@ -209,9 +209,9 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		method, kind, detail string
 	}{
 		{queueclient.ErrNoLeader, "GET", "unavailable", "Ask again"},
-		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was done"},
+		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was changed"},
 		{queueclient.ErrLeaderTooOld, "GET", "unavailable", "older release"},
-		{queueclient.ErrOutcomeUnknown, "DELETE", "outcome-unknown", "perhaps all"},
+		{queueclient.ErrOutcomeUnknown, "DELETE", "outcome-unknown", "in part or in full"},
 	} {
 		fx.sendToLeaderErr = c.err
 		p := wantProblem(t, c.method,
@@ -361,11 +361,11 @@ func TestCallDetails(t *testing.T) {
 		details.Request.Line != "POST /<b>?x=1" ||
 		strings.Join(details.Request.Headers, "|") != "Accept: a|Accept: b|Cookie: (hidden)" ||
 		!strings.HasPrefix(details.Request.Body, "<script>é") || !strings.HasSuffix(details.Request.Body, "é") ||
-		details.Request.Omitted != "this is the beginning of 81928 bytes" {
+		details.Request.Omitted != "truncated; the full body is 81928 bytes" {
 		t.Errorf("the request: %.500s … %s", got.Body, details.Request.Omitted)
 	}
 	if details.Answer.Line != "500 Internal Server Error" || details.Answer.Body != "" ||
-		details.Answer.Omitted != "the body has 1 bytes that are no text" {
+		details.Answer.Omitted != "binary body of 1 bytes" {
 		t.Errorf("the answer: %+v", details.Answer)
 	}
 	if len(details.Attempts) != 1 || details.Attempts[0].Edge != "edge-1" || details.Attempts[0].Status != 500 {

@@ -31,7 +31,7 @@ const (
 // function.
 func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 	p := problem.Problem{
-		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "The function is paused",
+		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "Function paused",
 		Detail: "An operator has paused " + f.Name() +
 			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
@@ -39,7 +39,7 @@ func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 		if !info.Caller.IsInternal && !info.Caller.IsOperator { // external callers do not learn the names of dependencies
 			pausedFunction = "another function"
 		}
-		p.Title = "A dependency is paused"
+		p.Title = "Dependency paused"
 		p.Detail = f.Name() + " cannot start: it depends on " + pausedFunction + ", which an operator has paused."
 	}
 	return p
@@ -48,7 +48,7 @@ func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 // refusePaused refuses an operator request that would change the replicas of a paused function.
 func refusePaused(w http.ResponseWriter, f *replica.Function) {
 	problem.Write(w, problem.Problem{
-		Status: http.StatusConflict, Type: problem.TypePaused, Title: "The function is paused",
+		Status: http.StatusConflict, Type: problem.TypePaused, Title: "Function paused",
 		Detail: f.Name() + " is paused and stays at zero replicas. Run `slimfaas resume " + f.Name() + "` first.",
 	})
 }
@@ -107,20 +107,21 @@ func (o OperatorRoutes) checkPausable(w http.ResponseWriter, r *http.Request, f 
 	case err != nil:
 		o.Log.Warn("pause check by the scaler failed", "fn", f.Name(), "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"No leading scaler answered within "+scalerTimeout.String()+", so nothing was changed. Try again.")
-		p.Title = "No scaler leads"
+			"The leading scaler did not respond within "+scalerTimeout.String()+", so nothing was changed. Check that a "+
+				"scaler is running, then retry.")
+		p.Title = "Scaler unavailable"
 		problem.Write(w, p)
 		return false
 	case !response.GetFound():
 		Refuse(w, validate.NotFound())
 		return false
 	case response.GetScaler() == "":
-		refusalReason = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"
+		refusalReason = "the leading scaler runs an older release that would wake it; finish the upgrade first"
 	case refusalReason == "":
 		return true
 	}
 	problem.Write(w, problem.Problem{
-		Status: http.StatusConflict, Type: "urn:slimfaas:not-paused", Title: "The function cannot be paused",
+		Status: http.StatusConflict, Type: "urn:slimfaas:not-paused", Title: "Function cannot be paused",
 		Detail: f.Name() + " cannot be paused: " + refusalReason + ".",
 	})
 	return false
@@ -146,7 +147,8 @@ func (a *API) serveKeepAwake(o OperatorRoutes, w http.ResponseWriter, r *http.Re
 		err := decoder.Decode(&request)
 		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 ||
 			request.TimeoutSeconds > maxKeepAwakeSeconds {
-			writeBadRequest(w, `The body is empty or {"TimeoutSeconds":90}, with a timeout between 1 second and 24 hours.`)
+			writeBadRequest(w,
+				"The body must be empty or like {\"TimeoutSeconds\":90}, with a timeout between 1 second and 24 hours.")
 			return
 		}
 		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)

@@ -24,7 +24,7 @@ func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t) // like older releases, the fake scaler ignores CheckPause
 	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "PUT", "/pause/fibonacci")
-	if w.Code != 409 || !strings.Contains(w.Body.String(), "earlier release") || len(fx.scaleOps) > 0 {
+	if w.Code != 409 || !strings.Contains(w.Body.String(), "older release") || len(fx.scaleOps) > 0 {
 		t.Errorf("%d %s, stored %v", w.Code, w.Body, fx.scaleOps)
 	}
 }

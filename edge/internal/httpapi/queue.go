@@ -85,16 +85,17 @@ func relayResponse(w http.ResponseWriter, response *wire.AskResponse) {
 // queueErrorProblem describes a request to the queue that failed with err. For a mutating request, it tells
 // the caller whether the change may have been applied.
 func queueErrorProblem(err error, isMutation bool) problem.Problem {
-	code, detail := wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."
+	code, detail := wire.Code_CODE_UNAVAILABLE, "The queue did not respond. Retry the request."
 	switch {
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
-		detail = "Nothing was done: the leader of the queue runs an older release. Upgrade the queue nodes, and ask again."
+		detail = "Nothing was changed: the queue's leader runs an older release. Upgrade the queue nodes, then retry."
 	case !isMutation:
 	case errors.Is(err, queueclient.ErrNotApplied):
-		detail = "Nothing was done: the queue has no majority or cannot be reached. Ask again."
+		detail = "Nothing was changed: the queue is unreachable or has no quorum. Retry the request."
 	default:
 		code = wire.Code_CODE_UNKNOWN
-		detail = "Some of the work may be done, perhaps all. A GET of the list shows what is left; asking again goes on."
+		detail = "The operation may have been applied in part or in full. List the calls to see what remains, or repeat " +
+			"the request to continue."
 	}
 	return problem.FromCode(code, detail)
 }

@@ -26,7 +26,7 @@ func writeBadRequest(w http.ResponseWriter, detail string) {
 // WriteNotImplemented responds with 501 to a route that is recognized but not implemented.
 func WriteNotImplemented(w http.ResponseWriter, detail string) {
 	problem.Write(w, problem.Problem{
-		Type: "urn:slimfaas:not-yet", Title: "Not built yet", Status: http.StatusNotImplemented, Detail: detail,
+		Type: "urn:slimfaas:not-yet", Title: "Not implemented", Status: http.StatusNotImplemented, Detail: detail,
 	})
 }
 
@@ -34,10 +34,10 @@ func WriteNotImplemented(w http.ResponseWriter, detail string) {
 // resourceName is a plural, such as "upgraded connections".
 func RefuseOverQuota(w http.ResponseWriter, resourceName string) {
 	problem.Write(w, problem.Problem{
-		Status: http.StatusTooManyRequests, Type: "urn:slimfaas:caller-limit", Title: "You use as much as one caller may",
+		Status: http.StatusTooManyRequests, Type: "urn:slimfaas:caller-limit", Title: "Per-caller limit reached",
 		RetryAfter: time.Second,
-		Detail: "Of " + resourceName + " one caller may have EDGE_CALLER_PERCENT of all that this edge allows. " +
-			"Nothing was done with this request; let others end first.",
+		Detail: "This caller has reached its share of the edge's capacity for " + resourceName + " (EDGE_CALLER_PERCENT). " +
+			"The request was not processed. Retry after other requests have finished.",
 		Extra: map[string]any{"outcome": "none"},
 	})
 }
@@ -47,8 +47,7 @@ func RefuseOverQuota(w http.ResponseWriter, resourceName string) {
 func refuseFunctionTableNotSynced(w http.ResponseWriter) {
 	problem.Write(w, problem.Problem{
 		RetryAfter: time.Second,
-		Type:       "urn:slimfaas:no-table", Title: "The edge is starting", Status: http.StatusServiceUnavailable,
-		Detail: "This edge has not read the function table yet, so it cannot tell which functions exist. " +
-			"Try again in a second.",
+		Type:       "urn:slimfaas:no-table", Title: "Edge is starting", Status: http.StatusServiceUnavailable,
+		Detail: "This edge has not loaded the function table yet. Retry in a second.",
 	})
 }

@@ -89,8 +89,7 @@ func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.",
 			Status: http.StatusTooManyRequests, RetryAfter: retryAfter,
-			Detail: "This edge uses more of its processors than EDGE_RATE_LIMIT_CPU_HIGH allows; " +
-				"nothing was done with the request.",
+			Detail: "This edge's CPU usage is above EDGE_RATE_LIMIT_CPU_HIGH. The request was not processed.",
 		})
 	}
 	return shouldReject

@@ -27,19 +27,20 @@ func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 	case err != nil:
 		o.Log.Warn("restart request to the scaler failed", "fn", f.Name(), "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"No scaler that leads answered within "+scalerTimeout.String()+". GET /explain/"+f.Name()+
-				" says whether a restart has begun; if it has not, ask again.")
-		p.Title = "No scaler leads"
+			"The leading scaler did not respond within "+scalerTimeout.String()+". Check GET /explain/"+f.Name()+" to "+
+				"see whether the restart has begun, and retry if it has not.")
+		p.Title = "Scaler unavailable"
 		problem.Write(w, p)
 	case !response.GetFound():
 		Refuse(w, validate.NotFound())
 	case response.GetProblem() != "":
 		problem.Write(w, problem.Problem{
-			Status: http.StatusConflict, Type: "urn:slimfaas:not-restarted", Title: "The function cannot be restarted",
-			Detail: "Nothing was done with the replicas of " + f.Name() + ": " + response.GetProblem() + ".",
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-restarted", Title: "Function cannot be restarted",
+			Detail: f.Name() + " was not restarted: " + response.GetProblem() + ".",
 		})
 	case !response.GetRestarted():
-		WriteNotImplemented(w, "The scaler that leads is of an older release, and cannot restart functions. Update it first.")
+		WriteNotImplemented(w,
+			"The leading scaler runs an older release that cannot restart functions. Upgrade the scalers first.")
 	default:
 		o.Log.Info("operator restarted a function", "fn", f.Name())
 		writeRawJSON(w, response.GetJson())

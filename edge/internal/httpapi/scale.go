@@ -45,7 +45,7 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	// count.
 	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
 		problem.Write(w, problem.Problem{
-			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "The function cannot be scaled down",
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "Function cannot be scaled down",
 			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
 		})
 		return
@@ -58,7 +58,8 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	if err != nil || result.GetCode() != wire.Code_CODE_OK {
 		o.Log.Warn("scale not recorded", "fn", f.Name(), "replicas", replicas, "code", result.GetCode().String(), "err", err)
 		problem.Write(w,
-			problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. Ask again; asking twice is asking once."))
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+				"The queue did not confirm the change. It is safe to repeat the request."))
 		return
 	}
 	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration)
@@ -78,16 +79,16 @@ func parseScaleRequest(
 ) (replicas int32, duration time.Duration, err error) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBodyBytes+1))
 	if err != nil || len(body) > maxScaleBodyBytes {
-		return 0, 0, fmt.Errorf("the body is a JSON object of at most %d bytes", maxScaleBodyBytes)
+		return 0, 0, fmt.Errorf("the body must be a JSON object of at most %d bytes", maxScaleBodyBytes)
 	}
 	var request scaleRequest
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&request); err != nil {
-		return 0, 0, fmt.Errorf(`the body is {"Replicas":n,"ForSeconds":60}: %w`, err)
+		return 0, 0, fmt.Errorf("the body must be like {\"Replicas\":2,\"ForSeconds\":60}: %w", err)
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return 0, 0, errors.New("there is something behind the JSON object")
+		return 0, 0, errors.New("unexpected data after the JSON object")
 	}
 	if request.Replicas == nil {
 		return 0, 0, errors.New("Replicas is missing") //nolint:staticcheck // starts with a JSON field name
@@ -95,7 +96,7 @@ func parseScaleRequest(
 	duration = defaultScaleDuration
 	if request.ForSeconds != nil {
 		if *request.ForSeconds < 1 || *request.ForSeconds > int64(maxScaleDuration/time.Second) {
-			return 0, 0, fmt.Errorf("ForSeconds is %d, from 1 to %d is possible",
+			return 0, 0, fmt.Errorf("ForSeconds is %d, but must be from 1 to %d",
 				*request.ForSeconds, int64(maxScaleDuration/time.Second))
 		}
 		duration = time.Duration(*request.ForSeconds) * time.Second
@@ -109,13 +110,13 @@ func parseScaleRequest(
 		maxReplicasText = strconv.Itoa(maxReplicas)
 	}
 	if *request.Replicas == 0 && minReplicas > 0 {
-		return 0, 0, fmt.Errorf("%s has at least %d replicas (SlimFaas/ReplicasMin); "+
-			"POST /restart/%[1]s replaces them by new ones", f.Name(), minReplicas)
+		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, use POST "+
+			"/restart/%[1]s", f.Name(), minReplicas)
 	}
 	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
 		maxReplicas > 0 && requestedReplicas > maxReplicas {
 		//nolint:staticcheck // starts with a JSON field name
-		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s",
+		return 0, 0, fmt.Errorf("Replicas is %d, but must be from %d (ReplicasMin) to %s for %s",
 			requestedReplicas, minReplicas, maxReplicasText, f.Name())
 	}
 	return *request.Replicas, duration, nil

@@ -88,7 +88,8 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 	case err != nil && !errors.Is(err, queueclient.ErrNotApplied):
 		j.Log.Warn("schedule request to the queue failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNKNOWN,
-			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+jobName+" tells.")
+			"The queue did not confirm the schedule, so it may or may not exist. Check GET /job-schedules/"+jobName+" "+
+				"before you retry.")
 		p.Extra = map[string]any{"outcome": "unknown", "ids": ids}
 		problem.Write(w, p)
 	case err != nil:
@@ -98,8 +99,8 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 	default:
 		if firstID := putChange.GetSchedules()[0].GetId(); options.IdempotencyKey != "" &&
 			!bytes.Equal(result.GetId(), firstID) {
-			addWarning(w, "a queue node runs an older release, which does not keep the Idempotency-Key: "+
-				"with another body it makes one more schedule")
+			addWarning(w, "a queue node runs an older release that does not store the Idempotency-Key: reusing the key with a "+
+				"different body creates another schedule")
 		}
 		if isList {
 			warnOfUnknownField(w, body, &[]postedSchedule{})

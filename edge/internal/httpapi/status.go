@@ -87,7 +87,7 @@ func WriteJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	body, err := json.Marshal(v)
 	if err != nil { // an encoding error is our bug; report the error instead of half a body
-		http.Error(w, "encoding the answer: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "encoding the response: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	_, _ = w.Write(body) // fails only if the caller is gone

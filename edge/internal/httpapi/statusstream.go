@@ -78,7 +78,8 @@ func (a *API) HandleStatusStream(stream StatusStream) {
 		if err := stream.StreamSlots.Take(info.QuotaKey(), 1); err != nil {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusTooManyRequests, Type: problem.TypeFull, Title: "Too many status stream clients.",
-				Detail:     "As many streams are open as EDGE_MAX_POLLS allows, for this caller or for all. Close one.",
+				Detail: "This edge has reached its total or per-caller limit of status streams (EDGE_MAX_POLLS). Close a " +
+					"stream, then retry.",
 				RetryAfter: 3 * time.Second,
 			})
 			return

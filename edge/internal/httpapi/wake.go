@@ -23,7 +23,7 @@ func (a *API) HandleWake(
 		f, ok := a.FindFunction(info.Name)
 		switch {
 		case ok && !waitIsValid:
-			writeBadRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+			writeBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
 		// PausedBy names the paused function, which is f itself or one of its dependencies.
 		case ok && f.PausedBy() != "":
 			problem.Write(w, PausedProblem(f, info))

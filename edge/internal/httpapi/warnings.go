@@ -37,11 +37,11 @@ func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *R
 			return
 		}
 	case route.PublishEvent: // any method publishes
-		addWarning(w, "Idempotency-Key is ignored here: each request publishes the event once more")
+		addWarning(w, "Idempotency-Key is ignored on this route: every request publishes the event again")
 		return
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
-		addWarning(w, "Idempotency-Key is ignored here: each request is carried out")
+		addWarning(w, "Idempotency-Key is ignored on this route: every request is executed")
 	}
 }
 
@@ -52,7 +52,7 @@ func warnOfUnknownField(w http.ResponseWriter, body []byte, target any) {
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(target); err != nil {
 		if _, field, isUnknownField := strings.Cut(err.Error(), "unknown field "); isUnknownField {
-			addWarning(w, "the member %s is not known and was ignored", strings.Trim(field, `"`))
+			addWarning(w, "unknown field %s was ignored", strings.Trim(field, `"`))
 		}
 	}
 }

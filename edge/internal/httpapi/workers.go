@@ -91,9 +91,9 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 	default:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
 		problem.Write(w, problem.Problem{
-			Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
-			Detail: "A worker from outside shows a key of EDGE_API_KEYS_FILE, as ws://name:key@host/ws or as ?key=. " +
-				"EDGE_WORKERS gives names to the key's holder.",
+			Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "API key required",
+			Detail: "An external worker must send an API key from EDGE_API_KEYS_FILE, as ws://name:key@host/ws or as ?key=. " +
+				"EDGE_WORKERS lists the function names that each key may register.",
 		})
 		return
 	}
@@ -105,8 +105,8 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 func workerBodyLimit(maxMessageBytes int64, r *http.Request) message.Limit {
 	return message.Limit{
 		Bytes: protocol.MaxBodySize(maxMessageBytes, r.Host, r.RequestURI, r.Header),
-		Setting: fmt.Sprintf("a worker takes messages of %d bytes; "+
-			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", maxMessageBytes),
+		Setting: fmt.Sprintf("the worker's message limit is %d bytes; if its client supports more, add ?maxMessage=BYTES "+
+			"to the worker's URL", maxMessageBytes),
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 // memory.
 var (
 	ErrTooLarge        = errors.New("the request body is over the limit")
-	ErrBudgetExhausted = errors.New("too many requests are being taken at this moment")
-	ErrCallerQuota     = errors.New("this caller has as many requests being taken as one may")
+	ErrBudgetExhausted = errors.New("too many buffered requests")
+	ErrCallerQuota     = errors.New("per-caller limit of buffered requests reached")
 )
 
 // bodyIdleTimeout is how long a caller may pause in the middle of its body before the request fails.
@@ -37,8 +37,8 @@ type Budget struct {
 func NewBudget(maxRequests, maxBytes int64, perCallerRule quota.Rule) *Budget {
 	return &Budget{
 		// The strings name the pools in log messages. "Being taken" means being received and held in memory.
-		requests: quota.NewPool("requests being taken", maxRequests, perCallerRule),
-		bytes:    quota.NewPool("bytes being taken", maxBytes, perCallerRule),
+		requests: quota.NewPool("buffered requests", maxRequests, perCallerRule),
+		bytes:    quota.NewPool("buffered bytes", maxBytes, perCallerRule),
 	}
 }
 

@@ -24,12 +24,12 @@ func SyncLimit(functionLimit, edgeLimit int64) Limit {
 
 // TooLargeProblem returns the error response for a body over the limit.
 func (l Limit) TooLargeProblem() problem.Problem {
-	detail := fmt.Sprintf("A body may have %d bytes here", l.Bytes)
+	detail := fmt.Sprintf("The request body exceeds the limit of %d bytes", l.Bytes)
 	if l.Setting != "" {
 		detail += " (" + l.Setting + ")"
 	}
 	return problem.Problem{
-		Type: "urn:slimfaas:body-too-large", Title: "Body too large", Status: http.StatusRequestEntityTooLarge,
+		Type: "urn:slimfaas:body-too-large", Title: "Request body too large", Status: http.StatusRequestEntityTooLarge,
 		Detail: detail + ".",
 	}
 }

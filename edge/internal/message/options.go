@@ -60,7 +60,8 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 		}
 		d, ok := parseDuration(values[0])
 		if len(values) > 1 || !ok || d < option.minimum || d > option.maximum {
-			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s",
+			errs = append(errs, fmt.Errorf(
+				"%s must be a single duration (such as 90s or 1h30m) or number of seconds, from %s to %s",
 				option.displayName, option.minimum, option.maximum))
 		}
 		*option.dest = d
@@ -70,7 +71,7 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 		if len(values) > 1 || opts.IdempotencyKey == "" || len(opts.IdempotencyKey) > wire.MaxIdempotencyKey ||
 			!utf8.ValidString(opts.IdempotencyKey) {
 			errs = append(errs,
-				fmt.Errorf("%s is one value of 1 to %d bytes of UTF-8", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
+				fmt.Errorf("%s must be a single UTF-8 value of 1 to %d bytes", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
 		}
 	}
 	return opts, errors.Join(errs...)

@@ -18,16 +18,16 @@ func toStoredResponse(resp *http.Response, reservation *Reservation) *wire.Store
 	stored := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: storableResponseHeaders(resp.Header)}
 	switch body, err := readResponseBody(resp, reservation); {
 	case errors.Is(err, ErrTooLarge):
-		stored.Omitted = "it was larger than is kept (1 MiB)"
+		stored.Omitted = "it exceeded the limit of 1 MiB"
 	case errors.Is(err, ErrBudgetExhausted):
-		stored.Omitted = "the edge that took it had no memory left for answers at that moment"
+		stored.Omitted = "the edge that received it had no memory left to buffer responses"
 	case err != nil:
-		stored.Omitted = "it broke off"
+		stored.Omitted = "it was truncated"
 	default:
 		stored.Body = body
 	}
 	if stored.Omitted == "" && proto.Size(stored) > wire.MaxPayload {
-		stored.Body, stored.Omitted = nil, "with its headers it was larger than is kept"
+		stored.Body, stored.Omitted = nil, "together with its headers it exceeded the size limit"
 	}
 	return stored
 }

@@ -145,18 +145,18 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	switch {
 	// Checked first, because it also matches DeadlineExceeded.
 	case errors.As(err, &opErr) && opErr.Op == "dial" && opErr.Timeout():
-		return "the replica was ready, and took no connection in time: " +
-			"it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
+		return "the replica was ready but did not accept the connection in time: it gets more concurrent calls than it can " +
+			"handle (lower SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, configSection)
+		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, configSection)
 	case errors.Is(err, context.Canceled):
-		return "the try was cancelled"
+		return "the attempt was cancelled"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return "connection reset by the function"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "the function closed the connection without an answer"
+		return "the function closed the connection without a response"
 	case errors.As(err, &dnsErr):
 		return "the replica's host name was not found"
 	}

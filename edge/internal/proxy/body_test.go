@@ -190,7 +190,7 @@ func TestOversizedBodyGets413(t *testing.T) {
 	})
 	resp, body := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\n"+
 		"Transfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
-	if resp.StatusCode != 413 || !strings.Contains(body, "100 bytes here (EDGE_MAX_BODY_BYTES") {
+	if resp.StatusCode != 413 || !strings.Contains(body, "100 bytes (EDGE_MAX_BODY_BYTES") {
 		t.Errorf("%d %s", resp.StatusCode, body)
 	}
 	p.waitForIdle(t)

@@ -36,7 +36,7 @@ func DialTimeoutProblem(f *replica.Function) problem.Problem {
 	functionName := f.Name()
 	if f.NeverReached() {
 		return problem.Problem{
-			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:unreachable", Title: "The function is unreachable",
+			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:unreachable", Title: "Function unreachable",
 			Detail: "No ready replica of " + functionName +
 				" has ever accepted a connection from this edge; nothing was sent. " +
 				"Check that no network policy or firewall blocks traffic from the edges to the function's port.",
@@ -44,11 +44,10 @@ func DialTimeoutProblem(f *replica.Function) problem.Problem {
 		}
 	}
 	return problem.Problem{
-		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
-		Detail: "The ready replicas of " + functionName +
-			" took no more connections in time; nothing was sent. They do fewer things at once than they " +
-			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", ` +
-			`or as many as one replica does at once, lets the others wait in order.`,
+		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "Function busy",
+		Detail: "No ready replica of " + functionName + " accepted the connection in time, so the request was not sent. " +
+			"The replicas get more concurrent requests than they can handle. Set SlimFaas/NumberParallelRequestPerPodSync to " +
+			"the number that one replica can handle, such as \"1\", so that other requests wait in order.",
 		RetryAfter: time.Second,
 	}
 }
@@ -62,9 +61,9 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	var tooLargeErr *http.MaxBytesError
 	replicaFailed := false
 	p := problem.Problem{
-		Type: "urn:slimfaas:bad-gateway", Title: "The function's answer broke", Status: http.StatusBadGateway,
-		Detail: "The connection to the replica ended before the answer's headers. " +
-			"The function may have run, so the call is not sent again.",
+		Type: "urn:slimfaas:bad-gateway", Title: "Function closed the connection", Status: http.StatusBadGateway,
+		Detail: "The connection to the replica closed before the response headers arrived. The function may have run, so " +
+			"the request was not retried. Check the function's logs.",
 	}
 	switch {
 	case errors.As(err, &tooLargeErr):
@@ -72,41 +71,41 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	case x.bodyTooSlow.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
-			Type: "urn:slimfaas:body-too-slow", Title: "The body came too slowly", Status: http.StatusRequestTimeout,
-			Detail: "No byte of the body came for " + x.callerIdleTimeout.String() +
-				" (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
-				"The function has seen the beginning of the request, and that it broke off.",
+			Type: "urn:slimfaas:body-too-slow", Title: "Request body too slow", Status: http.StatusRequestTimeout,
+			Detail: "The request body stalled for " + x.callerIdleTimeout.String() + " (SlimFaas/CallerIdleTimeout, " +
+				"EDGE_CALLER_IDLE_TIMEOUT) or arrived at less than 512 bytes per second. The function received an incomplete " +
+				"request.",
 		}
 	case x.bodyUnreadable.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
-			Type: "urn:slimfaas:bad-request", Title: "The body cannot be read", Status: http.StatusBadRequest,
-			Detail: "The body broke off, or its chunks or trailers are malformed. " +
-				"The function has seen the beginning of the request, and that it broke off.",
+			Type: "urn:slimfaas:bad-request", Title: "Invalid request body", Status: http.StatusBadRequest,
+			Detail: "The request body was truncated, or its chunks or trailers are malformed. The function received an " +
+				"incomplete request.",
 		}
 	case errors.Is(err, errHeaderTimeout):
 		replicaFailed = true
 		p = problem.Problem{
-			Type: "urn:slimfaas:timeout", Title: "The function did not answer in time", Status: http.StatusGatewayTimeout,
-			Detail: "No answer headers within " + x.HeaderTimeout.String() +
-				" (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
+			Type: "urn:slimfaas:timeout", Title: "Function timed out", Status: http.StatusGatewayTimeout,
+			Detail: "The function sent no response headers within " + x.HeaderTimeout.String() + ". To allow more time, raise " +
+				"DefaultSync.HttpTimeout of SlimFaas/Configuration.",
 		}
 	case errors.Is(err, errAcceptTimeout):
 		p = DialTimeoutProblem(x.lease.Function)
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
 			RetryAfter: time.Second,
-			Type:       "urn:slimfaas:unreachable", Title: "No replica took the connection",
+			Type:       "urn:slimfaas:unreachable", Title: "No replica accepted the connection",
 			Status: http.StatusServiceUnavailable,
-			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. " +
-				"GET /explain tells what is known of them.",
+			Detail: "Every ready replica refused the connection or did not accept it in time, so the request was not sent. " +
+				"GET /explain/{function} shows the state of the replicas.",
 		}
 		if x.IsInternalCaller {
 			p.Detail += x.lease.Function.Diagnosis()
 		}
 	case errors.Is(err, upstream.ErrInvalidResponse): // not held against the replica: one bad request may cause this
-		p.Title, p.Detail = "The function's answer is no valid HTTP",
-			"The function has run, and what it answered cannot be passed on."
+		p.Title, p.Detail = "Invalid response from function",
+			"The function ran, but its response is not valid HTTP and cannot be forwarded."
 		if x.IsInternalCaller {
 			text := printable.String(err.Error())
 			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")

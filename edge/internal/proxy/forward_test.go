@@ -446,7 +446,7 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 		"HTTP/1.1 200 OK\r\nTransfer-Encoding: identity\r\n\r\n":                                    "identity",
 		"HTTP/1.1 200 OK\r\nX-Debug value\r\n\r\n":                                                  "X-Debug value",
 		"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x",
-			128<<10) + "\r\n\r\n": "larger than 65536 bytes",
+			128<<10) + "\r\n\r\n": "exceed 65536 bytes",
 		"SSH-2.0-OpenSSH_9.2\r\n\r\n": "SSH-2.0",
 	} {
 		p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
@@ -456,7 +456,7 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 		for _, p.callerIsInternal = range []bool{false, true} {
 			for range 3 { // enough failures for the replica to be avoided, if they counted against it
 				resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-				if resp.StatusCode != 502 || !strings.Contains(body, "no valid HTTP") ||
+				if resp.StatusCode != 502 || !strings.Contains(body, "not valid HTTP") ||
 					strings.Contains(body, reason) != p.callerIsInternal {
 					t.Errorf("%.80q, internal %v: %d %s", response, p.callerIsInternal, resp.StatusCode, body)
 				}

@@ -180,7 +180,7 @@ func (f *Function) Diagnosis() string {
 	if len(details) == 0 {
 		return ""
 	}
-	return " What is known: " + strings.Join(details[:min(len(details), maxDetails)], "; ") + "."
+	return " Replica status: " + strings.Join(details[:min(len(details), maxDetails)], "; ") + "."
 }
 
 // dialFailureConfirmDelay is how long dials to a replica must fail before that is reported. By then, the orchestrator

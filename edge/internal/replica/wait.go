@@ -9,15 +9,15 @@ import (
 // These errors explain why a request that was waiting for a replica got none.
 var (
 	// ErrTooManyPending means that the limit on pending requests is reached.
-	ErrTooManyPending = errors.New("too many requests wait for a replica")
+	ErrTooManyPending = errors.New("too many requests are waiting for a replica")
 	// ErrWaitTimeout means that no replica became ready within the timeout.
 	ErrWaitTimeout = errors.New("no replica was ready in time")
 	// ErrFunctionRemoved means that the function was deleted while the request waited.
-	ErrFunctionRemoved = errors.New("the function is gone")
+	ErrFunctionRemoved = errors.New("the function was removed")
 	// ErrInvalidConfig means that the function's annotations are invalid, so no scaler starts it.
-	ErrInvalidConfig = errors.New("the function is broken")
+	ErrInvalidConfig = errors.New("the function's configuration is invalid")
 	// ErrCrashLoop means that the function crashes at every start.
-	ErrCrashLoop = errors.New("the function crashes at every start")
+	ErrCrashLoop = errors.New("the function is in a crash loop")
 )
 
 // WaitTimes breaks down the wait for a cold start into consecutive phases. The zero value means that there

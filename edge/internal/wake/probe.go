@@ -102,7 +102,7 @@ type prober struct{ probe.Prober }
 
 // errForbiddenAddress is returned for a link-local, multicast or unspecified address, which no replica can
 // have.
-var errForbiddenAddress = errors.New("no replica has such an address")
+var errForbiddenAddress = errors.New("address not allowed for a replica")
 
 // probeReplica runs the replica's startup probe, if still needed, and then its readiness probe. It returns
 // nil if the replica is ready.

@@ -74,7 +74,7 @@ func New(o Options) *Waker {
 		Options: o, longTimeoutProber: newProber(o.Dial, probeTimeout),
 		shortTimeoutProber: newProber(o.Dial, shortConnectTimeout),
 		queues:             map[*replica.Function]*waitQueue{},
-		pendingQuota:       quota.NewPool("requests that wait for a replica", int64(o.MaxPendingTotal), o.CallerQuota),
+		pendingQuota:       quota.NewPool("requests waiting for a replica", int64(o.MaxPendingTotal), o.CallerQuota),
 	}
 }
 

@@ -27,12 +27,12 @@ import (
 // Errors for a call that gets no response, or an incomplete one.
 // Their text can reach users as the error of an attempt.
 var (
-	errWorkerNotAccepting = errors.New("the worker takes no calls")
-	errDisconnected       = fmt.Errorf("the worker's connection has ended: %w", io.ErrUnexpectedEOF)
-	errWorkerCanceled     = errors.New("the worker has given the call up")
-	errNoResponse         = errors.New("the worker has ended the call without a status")
-	errSuperseded         = errors.New("the worker got a later attempt of the call")
-	errAborted            = errors.New("the call was broken off")
+	errWorkerNotAccepting = errors.New("the worker is not accepting calls")
+	errDisconnected       = fmt.Errorf("the worker disconnected: %w", io.ErrUnexpectedEOF)
+	errWorkerCanceled     = errors.New("the worker cancelled the call")
+	errNoResponse         = errors.New("the worker ended the call without a status")
+	errSuperseded         = errors.New("the worker received a later attempt of the call")
+	errAborted            = errors.New("the call was aborted")
 )
 
 // abandonedCallGracePeriod is how long a call keeps one of the worker's concurrency slots after its caller

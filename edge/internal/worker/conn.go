@@ -153,7 +153,7 @@ func (c *conn) dispatchWaitingCallsLocked() {
 		ca.slotGranted <- accepted
 	}
 	if c.phase == phaseDraining && len(c.activeCalls) == 0 && c.backlogBytes.Load() == 0 {
-		c.closeLocked(websocket.CloseGoingAway, "connect again")
+		c.closeLocked(websocket.CloseGoingAway, "please reconnect")
 	}
 }
 
@@ -201,7 +201,7 @@ func (c *conn) startDrain() {
 	defer c.mu.Unlock()
 	switch c.phase {
 	case phaseRegistering:
-		c.closeLocked(websocket.CloseTryAgainLater, "this edge stops")
+		c.closeLocked(websocket.CloseTryAgainLater, "the edge is shutting down")
 	case phaseActive:
 		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
 		c.hub.scheduleUnregister(c.id)
@@ -221,7 +221,7 @@ func (c *conn) forceDrain() {
 			ca.respondWithStatus(http.StatusAccepted)
 		}
 	}
-	c.closeLocked(websocket.CloseGoingAway, "connect again")
+	c.closeLocked(websocket.CloseGoingAway, "please reconnect")
 }
 
 // close fails all open calls and closes the connection. It sends a close frame with the WebSocket close code

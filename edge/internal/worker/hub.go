@@ -143,10 +143,12 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 	if err := h.ConnLimit.Take(identity.QuotaCaller, 1); err != nil {
 		p := problem.Problem{
 			Type: problem.TypeFull, Title: "Too many workers", Status: http.StatusServiceUnavailable,
-			Detail: "This edge has as many workers as EDGE_MAX_WORKERS allows.", RetryAfter: 5 * time.Second,
+			Detail:     "This edge has reached its limit of connected workers (EDGE_MAX_WORKERS). Retry later.",
+			RetryAfter: 5 * time.Second,
 		}
 		if errors.Is(err, quota.ErrCallerLimit) {
-			p.Status, p.Detail = http.StatusTooManyRequests, "You have as many workers as EDGE_CALLER_PERCENT allows."
+			p.Status, p.Detail = http.StatusTooManyRequests, "This caller has reached its share of the edge's worker "+
+				"connections (EDGE_CALLER_PERCENT). Disconnect a worker, then retry."
 		}
 		problem.Write(w, p)
 		return
@@ -167,7 +169,7 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 	h.mu.Unlock()
 	h.connAdded.Send()
 	if draining {
-		c.close(websocket.CloseTryAgainLater, "this edge stops")
+		c.close(websocket.CloseTryAgainLater, "the edge is shutting down")
 		c.serve()
 	}
 }
@@ -180,7 +182,7 @@ func parseMaxMessage(text string) (int64, error) {
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || size < protocol.DefaultMaxMessageSize {
-		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.DefaultMaxMessageSize)
+		return 0, fmt.Errorf("maxMessage must be a number of bytes, at least %d", protocol.DefaultMaxMessageSize)
 	}
 	return min(size, maxMessageLimitBytes), nil
 }

@@ -22,7 +22,7 @@ func ParseNameAllowlist(items []string) (NameAllowlist, error) {
 			sampleName = prefix + "a"
 		}
 		if keyOwner == "" || !function.ValidName(sampleName) {
-			return nil, fmt.Errorf("%q: expected holder=function, as in partner=billing or partner=reports-*", item)
+			return nil, fmt.Errorf("%q: expected key-name=function, such as partner=billing or partner=reports-*", item)
 		}
 		names[keyOwner] = append(names[keyOwner], name)
 	}

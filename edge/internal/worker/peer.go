@@ -38,20 +38,21 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 		controller := http.NewResponseController(w)
 		_ = controller.EnableFullDuplex() // fails only for a wrapped writer
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get(headerToken)), []byte(token)) != 1 {
-			rejectPeerRequest(w, http.StatusUnauthorized, "This port is for edges. Call functions at the public port.")
+			rejectPeerRequest(w, http.StatusUnauthorized,
+				"This port is for traffic between edges. Call functions on the public port.")
 			return
 		}
 		requestHeader, err := parsePeerRequest(r)
 		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {
-			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not at this edge.")
+			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not connected to this edge.")
 			return
 		}
 		ca := c.newCall()
 		defer ca.endExchange(true) // true tells a worker that is still handling the call to cancel it
 		defer context.AfterFunc(r.Context(), func() { _ = ca.Close() })()
 		if _, err := ca.Send(requestHeader); err != nil {
-			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker takes no calls.")
+			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not accepting calls.")
 			return
 		}
 		if requestHeader.Body == nil && requestHeader.ContentLength != 0 {

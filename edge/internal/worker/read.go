@@ -57,9 +57,9 @@ func (c *conn) readLoop() error {
 		switch netErr, _ := errors.AsType[net.Error](err); {
 		case err == nil:
 		case errors.Is(err, websocket.ErrReadLimit):
-			return closeError{websocket.CloseMessageTooBig, "a message is too large"}
+			return closeError{websocket.CloseMessageTooBig, "message too large"}
 		case netErr != nil && netErr.Timeout() && c.function == nil:
-			return closeError{websocket.ClosePolicyViolation, "no registration came within 10 s"}
+			return closeError{websocket.ClosePolicyViolation, "no registration received within 10s"}
 		default:
 			return err
 		}
@@ -72,7 +72,7 @@ func (c *conn) handleText(r io.Reader) error {
 		return fmt.Errorf("reading a message: %w", err)
 	}
 	if len(text) > protocol.MaxTextSize {
-		return closeError{websocket.CloseMessageTooBig, "a text message has at most 64 KiB"}
+		return closeError{websocket.CloseMessageTooBig, "text message exceeds 64 KiB"}
 	}
 	m, err := protocol.ParseMessage(text)
 	switch {
@@ -104,7 +104,7 @@ func (c *conn) handleRegister(m protocol.Message) error {
 	case permanentRefusal != "":
 		c.hub.Log.Info("worker registration refused", "reason", permanentRefusal)
 		c.writer.sendReply(m.RefuseReply(permanentRefusal))
-		return closeError{websocket.ClosePolicyViolation, "the registration was refused"}
+		return closeError{websocket.ClosePolicyViolation, "registration refused"}
 	case retryReason != "":
 		c.hub.Log.Info("worker registration deferred; the worker must retry", "fn", registration.Name, "reason", retryReason)
 		return closeError{websocket.CloseTryAgainLater, retryReason}
@@ -151,7 +151,7 @@ func (c *conn) handleBinary(r io.Reader) error {
 	frame := protocol.ParseFrame(&header)
 	if frame.Length > maxBinaryMessageBytes ||
 		frame.Type == protocol.ResponseStart && frame.Length > protocol.MaxTextSize {
-		return closeError{websocket.CloseMessageTooBig, "a frame is too large"}
+		return closeError{websocket.CloseMessageTooBig, "frame too large"}
 	}
 	ca := c.findCall(frame.ID, kindSync)
 	var responseHeaderJSON []byte
@@ -192,7 +192,7 @@ func (c *conn) readPayload(r io.Reader, length int64, consume func([]byte)) erro
 			consume(buffer[:n])
 		}
 		if errors.Is(err, io.EOF) && length > 0 {
-			return closeError{websocket.CloseInvalidFramePayloadData, "a frame is shorter than its length says"}
+			return closeError{websocket.CloseInvalidFramePayloadData, "frame is shorter than its declared length"}
 		}
 		if err != nil && length > 0 {
 			return fmt.Errorf("reading a frame: %w", err)

@@ -68,13 +68,14 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS: // calls for a deleted workload of this name remain
 		return fmt.Sprintf(protocol.RefusalWorkloadExists,
-			r.OriginalName) + " It is absent, but its async calls or dead letters are still " +
-			"stored. Choose another name, or have an operator cancel the calls and purge the dead letters.", ""
+			r.OriginalName) + " The workload no longer exists, but its " +
+			"async calls or dead letters are still stored. Choose another name, or have an operator cancel the calls and " +
+			"purge the dead letters.", ""
 	case wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION:
 		return fmt.Sprintf(protocol.RefusalConfigMismatch, r.OriginalName), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
-		return fmt.Sprintf("Function '%s' belongs to another namespace: its workers are connected, "+
-			"or its calls still wait. Choose another name.", r.OriginalName), ""
+		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers or pending calls. "+
+			"Choose another name.", r.OriginalName), ""
 	default:
 		return "", v.retryReason + "; try again"
 	}
@@ -86,7 +87,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	case <-timeout.C:
 	case <-c.ctx.Done():
 	}
-	return "", "no scaler has written the worker into the function table; try again"
+	return "", "no scaler has added the worker to the function table yet; try again"
 }
 
 // requestVerdict submits the registration of a new worker and waits for the queue's verdict.
@@ -96,7 +97,7 @@ func (c *conn) requestVerdict() registrationVerdict {
 	case v := <-c.registrationVerdicts:
 		return v
 	case <-c.ctx.Done():
-		return registrationVerdict{retryReason: "this edge stops"}
+		return registrationVerdict{retryReason: "the edge is shutting down"}
 	}
 }
 
@@ -172,7 +173,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 			if ctx.Err() == nil {
 				h.Log.Warn("worker registrations not sent to the queue", "err", err)
 			}
-			resp = &wire.ChangeWorkersResponse{NotNow: "the queue does not answer"}
+			resp = &wire.ChangeWorkersResponse{NotNow: "the queue is not responding"}
 			for _, id := range change.GetLeaves() {
 				h.scheduleUnregister(id)
 			}

@@ -39,7 +39,7 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 	for name, values := range parsed.Headers {
 		for _, value := range values {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
-				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
+				return nil, fmt.Errorf("header %.100q contains characters that HTTP does not allow", name)
 			}
 			name = http.CanonicalHeaderKey(name)
 			if !header.IsHopByHop(name) && !header.IsReserved(name) {
@@ -50,7 +50,7 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 	if lengths := r.Header["Content-Length"]; lengths != nil {
 		length, err := strconv.ParseUint(lengths[0], 10, 63)
 		if err != nil || len(lengths) > 1 {
-			return nil, fmt.Errorf("the Content-Length %.100q is not one number", lengths)
+			return nil, fmt.Errorf("invalid Content-Length %.100q", lengths)
 		}
 		r.ContentLength = int64(length) // cannot overflow: the length was parsed with 63 bits
 	}

@@ -65,7 +65,7 @@ func (tr *Transport) Open(
 // RoundTripGRPC implements upstream.Transport. Workers do not support gRPC.
 func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {
-		return nil, errors.New("a worker takes no gRPC")
+		return nil, errors.New("workers do not support gRPC")
 	}
 	return tr.Replicas.RoundTripGRPC(request)
 }
@@ -167,7 +167,7 @@ func (c *relayedCall) awaitResponse(onAccepted func()) {
 	case outcomeDisconnected:
 		c.failure = errDisconnected
 	case outcomeInvalidResponse:
-		c.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrInvalidResponse)
+		c.failure = fmt.Errorf("the worker's edge rejected the response: %w", upstream.ErrInvalidResponse)
 	case outcomeWorkerCanceled:
 		c.failure = errWorkerCanceled
 	default: // the response comes from the other edge itself, not from the worker

@@ -247,7 +247,7 @@ func (c Config) resolveMembers() (Config, error) {
 			return c, nil
 		}
 	}
-	return c, fmt.Errorf("node %q (QUEUE_NAME) is not among QUEUE_MEMBERS", c.Name)
+	return c, fmt.Errorf("node %q (QUEUE_NAME) is not listed in QUEUE_MEMBERS", c.Name)
 }
 
 // peerAddresses returns the selected address of every configured member except this node.

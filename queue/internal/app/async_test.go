@@ -101,7 +101,7 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	// The attempt got no response, so it has no status.
 	edge.sendResult(retryGrant, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
 	edge.expectAck(retryGrant, wire.Code_CODE_OK)
-	if call := c.waitForFinalState(client, id, stateDead, 2); call.GetLastError() != "no answer" {
+	if call := c.waitForFinalState(client, id, stateDead, 2); call.GetLastError() != "no response" {
 		t.Fatalf("call %v", call)
 	}
 }

@@ -13,12 +13,12 @@ func (a *App) checkHealth() error {
 	select {
 	case <-a.busClient.Closed():
 		if !a.draining.Load() {
-			return errors.New("the node's own bus connection is gone for good")
+			return errors.New("the node's own bus connection is permanently closed")
 		}
 	default:
 	}
 	if stallDuration := a.node.WriteStallDuration(); stallDuration > 0 {
-		return fmt.Errorf("a write to the data directory has been hanging for %s", stallDuration.Round(time.Second))
+		return fmt.Errorf("a write to the data directory has been stalled for %s", stallDuration.Round(time.Second))
 	}
 	return nil
 }
@@ -44,14 +44,14 @@ func (a *App) checkReady() error {
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))
 	// With an empty member list, the node has not learned the membership yet, which is not a removal.
 	case !isMember && len(a.node.Members()) > 0:
-		errs = append(errs, errors.New("raft: no member any more: this node was removed and can be stopped"))
+		errs = append(errs, errors.New("raft: no longer a member: this node was removed and can be stopped"))
 	case a.node.Leader() == "":
 		errs = append(errs, errors.New("raft: no leader is known"))
 	case a.node.IsLeader() && !a.node.IsServingAsLeader(): // won the election, but is still applying the log
 		errs = append(errs, errors.New("raft: elected, catching up"))
 	case !a.node.IsLeader() && (sinceLeaderContact < 0 || sinceLeaderContact > a.node.LeaderContactTimeout()):
 		errs = append(errs,
-			fmt.Errorf("raft: the leader has not been heard for %s", sinceLeaderContact.Round(time.Millisecond)))
+			fmt.Errorf("raft: no contact with the leader for %s", sinceLeaderContact.Round(time.Millisecond)))
 	}
 	return errors.Join(slices.Clip(errs)...)
 }

@@ -39,7 +39,7 @@ func toRPCError(err error) error {
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		// The context ended before the request was passed to Raft, so nothing was proposed.
-		return fmt.Errorf("not handed over: %w", err)
+		return fmt.Errorf("not submitted: %w", err)
 	default:
 		return err
 	}

@@ -26,13 +26,13 @@ const settingsPrefix = "QUEUE_"
 //   - "Edges", which proxy requests, and "scalers", which set replica counts, are the queue's clients.
 //   - The "bus" is the embedded NATS server, and "routes" are the connections between the nodes' NATS servers.
 type Node struct {
-	Name    string  `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
-	DataDir string  `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
-	Members Members `env:"MEMBERS" doc:"The founding nodes, equal on each node: comma list of name=host[:raft:api:routes], by default with ports 3262, 3263 and 6222. Later the Raft log names the members, and this list only gives addresses. Empty: this node alone."`
+	Name    string  `env:"NAME" doc:"Name of this node, as listed in QUEUE_MEMBERS. Defaults to the host name."`
+	DataDir string  `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory for the Raft log, snapshots and state. Only one process can use it at a time."`
+	Members Members `env:"MEMBERS" doc:"Initial cluster members, identical on every node: comma-separated name=host[:raft:api:routes] entries, with default ports 3262, 3263 and 6222. Once the cluster exists, the Raft log defines membership and this list only supplies addresses. If empty, the node runs alone."`
 	// Join makes a node with an empty data directory wait to be added to an existing cluster.
-	Join       bool             `env:"JOIN" doc:"With an empty data directory, wait for 'queue add' under a never used name. QUEUE_MEMBERS lists this node and existing members. A member without its directory needs QUEUE_REJOIN instead."`
-	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage of the Raft log: segments (one fsync a batch) or bolt (two, and more processor time). A start moves bolt into segments, never back."`
-	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md)."`
+	Join       bool             `env:"JOIN" doc:"Start with an empty data directory and wait to be added to an existing cluster with 'queue add'. The node's name must be new, and QUEUE_MEMBERS must list this node and existing members. For a member that lost its data, use QUEUE_REJOIN instead."`
+	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage engine for the Raft log: segments (one fsync per batch) or bolt (two fsyncs and more CPU). A bolt log is migrated to segments at startup, and cannot be migrated back."`
+	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory with the node's credentials: bus keys, routes password and tokens, plus ca.crt, tls.crt and tls.key for internal TLS (docs/operations/security.md)."`
 }
 
 // Complete fills in the default that is known only at run time: an empty Name becomes the host name.
@@ -42,71 +42,71 @@ func (node *Node) Complete() (err error) {
 	}
 	node.Name, err = os.Hostname()
 	if err != nil {
-		return fmt.Errorf("QUEUE_NAME is not set, and the host has no name: %w", err)
+		return fmt.Errorf("QUEUE_NAME is not set, and the host name is unavailable: %w", err)
 	}
 	return nil
 }
 
 // Listen holds the listen addresses. An empty host means all interfaces.
 type Listen struct {
-	RaftAddress   string `env:"RAFT_ADDRESS" envDefault:":3262" doc:"Listen address of Raft, for the other nodes."`
-	APIAddress    string `env:"API_ADDRESS" envDefault:":3263" doc:"Listen address of the API, for edges, scalers and nodes."`
-	BusAddress    string `env:"BUS_ADDRESS" envDefault:":4222" doc:"Listen address of the bus, for edges and scalers."`
-	RoutesAddress string `env:"ROUTES_ADDRESS" envDefault:":6222" doc:"Listen address of the bus, for the other nodes."`
-	AdminAddress  string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address of /metrics, /health and /ready."`
+	RaftAddress   string `env:"RAFT_ADDRESS" envDefault:":3262" doc:"Listen address for Raft traffic from other queue nodes."`
+	APIAddress    string `env:"API_ADDRESS" envDefault:":3263" doc:"Listen address for the queue API, used by edges, scalers and other queue nodes."`
+	BusAddress    string `env:"BUS_ADDRESS" envDefault:":4222" doc:"Listen address for message bus clients (edges and scalers)."`
+	RoutesAddress string `env:"ROUTES_ADDRESS" envDefault:":6222" doc:"Listen address for message bus routes from other queue nodes."`
+	AdminAddress  string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
 	// Insecure allows unencrypted internal links on addresses other than loopback.
-	Insecure bool `env:"INSECURE" doc:"Allow internal links without TLS on addresses that other machines reach."`
+	Insecure bool `env:"INSECURE" doc:"Allow unencrypted internal connections on addresses that other machines can reach."`
 }
 
 // Retention holds the settings that limit how much the queue stores, and for how long.
 type Retention struct {
 	// MaxUnfinished limits the waiting and running async calls of all functions together.
-	MaxUnfinished uint64 `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
+	MaxUnfinished uint64 `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Maximum unfinished (waiting or running) async calls across all functions. Further calls get 429. 0 means no limit."`
 	// SharePercent is how much of the queue's capacity one function may use. All external callers without an
 	// API key together get one such share.
-	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
+	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"Percentage of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk space for calls that one function may use. External callers without an API key share one quota of the same size. Calls over the quota get 429. 100 disables the quota."`
 	// HistoryAge and HistoryCount limit the retention of succeeded and cancelled calls.
-	HistoryAge   time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
-	HistoryCount uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
+	HistoryAge   time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long the status of a succeeded or cancelled async call is retained. At least 10m."`
+	HistoryCount uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"Maximum succeeded and cancelled async calls to retain. The oldest are deleted first. 0 means no limit."`
 	// DeadCount and DeadPerFunction limit the number of dead letters, in total and for each function.
-	DeadCount       uint64 `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
-	DeadPerFunction uint64 `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
+	DeadCount       uint64 `env:"DEAD_COUNT" envDefault:"1000000" doc:"Maximum dead letters across all functions. Over the limit, the function with the most dead letters loses its oldest. 0 means no limit."`
+	DeadPerFunction uint64 `env:"DEAD_COUNT_PER_FUNCTION" doc:"Maximum dead letters per function. The oldest are deleted first. 0 means that only QUEUE_DEAD_COUNT applies."`
 	// MaxKeys limits the number of stored idempotency keys.
-	MaxKeys uint64 `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
+	MaxKeys uint64 `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Maximum idempotency keys of async calls to retain, each for 24h. Requests with further keys get 429. Writes to /data have a separate limit of the same size. 0 means no limit."`
 	// DeadAge is how long a dead letter is kept.
-	DeadAge        time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
-	MaxUploadBytes uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
+	DeadAge        time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead letter is retained, including its payload."`
+	MaxUploadBytes uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Maximum total size, in bytes, of unfinished uploads of bodies over 1 MiB. Further uploads get 429. External callers without an API key may use QUEUE_SHARE_PERCENT of it. 0 means no limit."`
 	// UploadIdle is how long an upload may go without a new part before it is dropped.
-	UploadIdle time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
+	UploadIdle time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long an upload from a connected edge may stall before it is discarded."`
 	// StatsBytes limits the size of the call statistics, which are time series. A "step" is one interval of
 	// such a series.
-	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
+	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Storage for the last hour's and week's statistics, in bytes. Over the limit, the oldest samples are deleted. A constantly busy function needs 40 KiB. 0 disables statistics."`
 	// StoreBytes limits the total size of the key-value store and the file store that are served under the
 	// URL path /data, which is unrelated to DataDir.
-	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
+	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"Maximum total size of all values and files in /data, in bytes. Each item counts as at least 1 KiB. With 0, nothing can be stored."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
-	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
+	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters. A worker function is removed this long after its last worker disconnects."`
 
 	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
 	// disconnected. A worker is a client that connects to an edge to receive calls. A "key holder" is a
 	// client that is identified by its API key.
-	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
+	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Maximum function names of disconnected workers that stay reserved per API key or namespace. Over the limit, the oldest names without stored calls are released. 0 means no limit."`
 }
 
 // Safety holds the settings that protect against unresponsive peers, a slow or full disk, and a lost data
 // directory. The "ballast" is a file that reserves disk space and is deleted when the disk is nearly full.
 type Safety struct {
-	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
-	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
+	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long followers wait without hearing from the leader before an election, and the leader without hearing from followers before it steps down. From 100ms to 30s, identical on every node. Raise it for high latency or CPU-starved nodes."`
+	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long a write to the data directory may take before the leader stops sending heartbeats, so that another node is elected."`
 	// DiskRefuse is the disk usage, in percent, from which new async calls are rejected.
-	DiskRefuse float64 `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
+	DiskRefuse float64 `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Disk usage, in percent, at which the queue rejects new async calls."`
 	// DiskHandOver is the disk usage, in percent, from which the node transfers leadership to another node.
-	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
+	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Disk usage, in percent, at which the node frees its reserved space (QUEUE_DISK_BALLAST_BYTES) and transfers leadership to a node with free space. Halfway from there to 100%, the Raft log stops growing."`
 	// DiskBallast is the size of the ballast file in bytes.
-	DiskBallast int64 `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
+	DiskBallast int64 `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Disk space to reserve and free when the disk fills up, in bytes. Capped at 5% of the disk. 0 reserves nothing."`
 	// Rejoin lets a member that has lost its data copy the state from the other nodes. Its value must be the
 	// installation ID, the unique ID of their cluster.
-	Rejoin string `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
+	Rejoin string `env:"REJOIN" doc:"Installation ID of the cluster from which this node may restore its empty data directory. Set it for one start after a member has lost its data ('queue rejoin' does the same for a directory that the node rejects). If unset, an existing cluster rejects a member with an empty directory. New nodes use QUEUE_JOIN."`
 }
 
 // Validate implements settings.Validator.
@@ -146,11 +146,12 @@ func (l *Listen) Validate() error {
 func (node *Node) Validate() error {
 	switch count := len(node.Members); {
 	case node.Join && count < 2:
-		return fmt.Errorf("reading %sMEMBERS: %d members: expected this node and members of the cluster it joins (%sJOIN)",
+		return fmt.Errorf(
+			"reading %sMEMBERS: %d members: expected this node and members of the cluster it is joining (%sJOIN)",
 			settingsPrefix, count, settingsPrefix)
 	case !node.Join && count != 0 && count != 1 && count != 3 && count != 5:
-		return fmt.Errorf("reading %sMEMBERS: %d members: expected 1, 3 or 5 (an even number survives no more "+
-			"deaths than one less)", settingsPrefix, count)
+		return fmt.Errorf(
+			"reading %sMEMBERS: %d members: expected 1, 3 or 5 (an even number adds no fault tolerance)", settingsPrefix, count)
 	}
 	return nil
 }
@@ -161,7 +162,7 @@ func (r *Retention) Validate() error {
 	case r.SharePercent < 1 || r.SharePercent > 100:
 		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, r.SharePercent)
 	case r.HistoryAge < 10*time.Minute:
-		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, in which a repeated accept is recognised",
+		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, so that resubmitted calls are deduplicated",
 			settingsPrefix, r.HistoryAge)
 	case r.StatsBytes < 0:
 		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, r.StatsBytes)
@@ -224,7 +225,7 @@ func ParseMember(item string) (Member, error) {
 	if strings.HasPrefix(address, "[") {
 		closingBracket := strings.Index(address, "]")
 		if closingBracket < 0 {
-			return Member{}, fmt.Errorf("%q: the bracket of the host is not closed", item)
+			return Member{}, fmt.Errorf("%q: missing ] after the host", item)
 		}
 		host, portList = address[1:closingBracket], strings.TrimPrefix(address[closingBracket+1:], ":")
 	} else {

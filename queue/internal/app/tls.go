@@ -35,7 +35,7 @@ func (a *App) openTLS() (err error) {
 		reachableRemotely = reachableRemotely || !serve.IsLoopbackAddr(listener.address)
 	}
 	if reachableRemotely && len(errs) == 0 {
-		a.log.Warn("internal links are not encrypted, and other machines reach them: QUEUE_INSECURE allows it")
+		a.log.Warn("internal connections are not encrypted and are reachable from other machines (allowed by QUEUE_INSECURE)")
 	}
 	return errors.Join(errs...)
 }

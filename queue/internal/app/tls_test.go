@@ -103,7 +103,7 @@ func TestNonLoopbackListenerRequiresCertificates(t *testing.T) {
 		},
 	}
 	if _, err := New(t.Context(), config); err == nil ||
-		!strings.Contains(err.Error(), "API: refusing to serve an internal link unencrypted") {
+		!strings.Contains(err.Error(), "API: refusing to serve internal traffic unencrypted") {
 		t.Fatalf("refused with %v", err)
 	}
 	ca := tlstest.NewAuthority(t)

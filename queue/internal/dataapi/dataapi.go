@@ -185,7 +185,7 @@ func (r *dataRequest) checkID() error {
 		r.w.Header().Set(data.HeaderDetail, data.IDRule)
 		return jsonStringError(data.InvalidID)
 	case isReserved && r.GetMethod() == http.MethodPost:
-		r.w.Header().Set(data.HeaderDetail, "Ids of the form sf-internal-*-internal are reserved.")
+		r.w.Header().Set(data.HeaderDetail, "IDs of the form sf-internal-*-internal are reserved.")
 		return jsonStringError(data.InvalidID)
 	case isReserved:
 		return newProblemError(data.NotFound())
@@ -217,7 +217,7 @@ func (s *Service) capacityBytes(usedBytes uint64) uint64 {
 func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
 	body, err := proto.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("encoding a command about data: %w", err)
+		return nil, fmt.Errorf("encoding a data command: %w", err)
 	}
 	return raftcmd.KindCommand{Kind: datafsm.Kind.Number, Body: body}, nil
 }

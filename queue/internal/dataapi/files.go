@@ -24,7 +24,7 @@ const (
 )
 
 // ErrFileGone means that the parts of a file have been freed.
-var ErrFileGone = errors.New("the parts of the file are gone")
+var ErrFileGone = errors.New("the file's parts no longer exist")
 
 // PutPartCommand returns the command that stores one part of a file.
 func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {

@@ -29,7 +29,7 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 		var err error
 		limit, err = strconv.Atoi(text)
 		if err != nil || limit < 1 {
-			return badRequestf("limit is a whole number from 1 to %d.", maxListEntries)
+			return badRequestf("The limit parameter must be an integer from 1 to %d.", maxListEntries)
 		}
 		limit = min(limit, maxListEntries)
 	}

@@ -59,7 +59,7 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 	w.IfMatch, ifMatchOK = parseETags(r.GetIfMatch())
 	w.IfNoneMatch, ifNoneMatchOK = parseETags(r.GetIfNoneMatch())
 	if !ifMatchOK || !ifNoneMatchOK {
-		return nil, badRequestf(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
+		return nil, badRequestf("If-Match and If-None-Match must be * or an ETag from an earlier response, such as \"17\".")
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
 		// Digest is the hash under which the idempotency key is stored. Request is a hash of this write,
@@ -93,7 +93,8 @@ func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 		return nil
 	}
 	return badRequestf(
-		"ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
+		"The ttlMode parameter must be reset (every write sets the TTL) or create (only the write that creates the counter " +
+			"does).")
 }
 
 // addEncoding stores the Content-Encoding with a file. While any queue node runs a release without support
@@ -105,7 +106,7 @@ func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 		return nil
 	}
 	if !isValidEncoding(encoding) {
-		return badRequestf("Content-Encoding is a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
+		return badRequestf("Content-Encoding must be a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
 	}
 	// The encoding is stored as a parameter of the content type.
 	w.ContentType = joinEncoding(w.GetContentType(), encoding)
@@ -139,7 +140,7 @@ func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 		ttl, err := strconv.ParseInt(text, 10, 64)
 		switch {
 		case err != nil:
-			return badRequestf("ttl is a whole number of milliseconds, such as 600000 for ten minutes.")
+			return badRequestf("The ttl parameter must be a whole number of milliseconds, such as 600000 for ten minutes.")
 		case ttl <= 0 && r.GetCount() != "":
 			return jsonStringError(data.InvalidTTL)
 		case ttl <= 0: // expires immediately
@@ -162,7 +163,7 @@ func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 	w.ContentType = cmp.Or(string(r.GetContentType()), "application/octet-stream")
 	w.Name = parseFileName(string(r.GetContentDisposition()))
 	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > maxFileMetadataBytes {
-		return badRequestf("Content-Type and the name of the file are UTF-8, and have at most %d bytes.",
+		return badRequestf("Content-Type and the file name must be UTF-8 and at most %d bytes long.",
 			maxFileMetadataBytes)
 	}
 	return nil
@@ -177,17 +178,19 @@ func (r *dataRequest) parseCounterOp(w *wire.DataWrite) error {
 		var err error
 		amount, err = strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return badRequestf("by is a whole number within 64 bits. incrbyfloat takes decimals.")
+			return badRequestf("The by parameter must be a 64-bit integer. Use incrbyfloat for decimals.")
 		}
 	case "incrbyfloat":
 		if !datafsm.IsDecimal(text) {
-			return badRequestf("by is a decimal number with a point, such as 1.5, and has at most 29 digits before the point.")
+			return badRequestf(
+				"The by parameter must be a decimal number, such as 1.5, with at most 29 digits before the point.")
 		}
 		w.Change = &wire.DataWrite_AddDecimal{AddDecimal: text}
 		return nil
 	default:
 		p := data.NotFound()
-		p.Detail = "A counter knows incr, decr, incrby, decrby and incrbyfloat. An id cannot contain a slash. " + data.IDRule
+		p.Detail = "Counters support incr, decr, incrby, decrby and incrbyfloat. An ID cannot contain a slash. " +
+			data.IDRule
 		return newProblemError(p)
 	}
 	if strings.HasPrefix(r.GetCount(), "incr") {

@@ -70,7 +70,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		if item.ETag == previousETag {
 			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.itemID, "err", err)
 			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
-				"The queue cannot read the content. Its log says why."))
+				"The queue cannot read the stored content. Check the log of the queue's leader."))
 		}
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("reading a value that keeps changing: %w", err)

@@ -21,7 +21,7 @@ func (s *Service) awaitChange(
 ) (datafsm.Item, error) {
 	changed, unregister, ok := s.longPolls.register(key)
 	if !ok {
-		detail := fmt.Sprintf("%d requests wait for changes already. Ask again.", maxLongPolls)
+		detail := fmt.Sprintf("%d requests are already waiting for changes. Retry later.", maxLongPolls)
 		return datafsm.Item{}, newProblemError(data.Busy(detail, time.Second))
 	}
 	defer unregister()

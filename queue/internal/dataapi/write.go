@@ -159,27 +159,28 @@ func errorForResult(result fsm.Result) error {
 		p.Title = "Key/value command failed"
 		return newProblemError(p)
 	case result.Detail == datafsm.DetailTooManyKeys:
-		return newProblemError(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.",
+		return newProblemError(data.Busy(
+			"the queue has reached its limit of idempotency keys (QUEUE_MAX_IDEMPOTENCY_KEYS). Retry later.",
 			time.Second))
 	case result.Detail == datafsm.DetailUploadIncomplete:
-		return newProblemError(data.Unavailable(result.Detail + ". Send the file again."))
+		return newProblemError(data.Unavailable("some parts of the file are missing. Retry the upload."))
 	case result.Detail == datafsm.DetailKeyReused:
 		return newProblemError(problem.Problem{
-			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
+			Type: "urn:slimfaas:idempotency-key-reused", Title: "Idempotency key reused",
 			Status: http.StatusUnprocessableEntity,
-			Detail: "Nothing was done: another write to this id had this Idempotency-Key within the last 10 minutes. " +
-				"Use a new key for a new write.",
+			Detail: "Nothing was changed: a different write to this ID used the same Idempotency-Key in the last 10 minutes. " +
+				"Use a new key for each new write.",
 		})
 	}
 	return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
-		"The queue did not understand the write: "+result.Detail+"."))
+		"The queue rejected the write as invalid: "+result.Detail+"."))
 }
 
 // preconditionFailed returns the error for a 412. etag is that of the current item, or 0 if there is none.
 func preconditionFailed(etag uint64) error {
-	detail := "Nothing was done: nothing has this id now, so If-Match fails."
+	detail := "Nothing was changed: If-Match failed because this ID does not exist."
 	if etag != 0 {
-		detail = fmt.Sprintf(`Nothing was done: the id has the ETag "%d" now. Read the id again, and decide anew.`, etag)
+		detail = fmt.Sprintf("Nothing was changed: the current ETag is \"%d\". Read the item again before you retry.", etag)
 	}
 	return newProblemError(problem.Problem{
 		Type: "urn:slimfaas:precondition-failed", Title: "Precondition failed", Status: http.StatusPreconditionFailed,
@@ -199,13 +200,14 @@ func (s *Service) storeFullError(size, capacity uint64) error {
 	var nextExpiryUnixMs int64
 	var hasExpiry bool
 	s.viewState(func(state *datafsm.State) { nextExpiryUnixMs, hasExpiry = state.NextReclaimTime() })
-	reason := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", capacity)
+	reason := fmt.Sprintf("the storage quota of %d bytes would be exceeded (QUEUE_STORE_BYTES)", capacity)
 	if capacity < s.limits.MaxBytes {
-		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
+		reason = fmt.Sprintf("the queue's disk leaves only %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
 	if wait := time.Until(time.UnixMilli(nextExpiryUnixMs)); hasExpiry && wait <= maxSuggestedRetryDelay &&
 		datafsm.ChargedBytes(size) <= capacity {
-		return newProblemError(data.Busy(reason+". Something ends soon, so send the write again.", max(wait, time.Second)))
+		return newProblemError(data.Busy(reason+". Some data expires soon, so retry later.", max(wait, time.Second)))
 	}
-	return newProblemError(data.TooLarge("Nothing was stored: " + reason + ". Delete something, or make more room."))
+	return newProblemError(data.TooLarge(
+		"Nothing was stored: " + reason + ". Delete some data, or increase the capacity."))
 }

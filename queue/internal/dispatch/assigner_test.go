@@ -388,7 +388,7 @@ func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 		fx.proposeUntilIdle()
 	}
 	expireOrphans()
-	if c := fx.getCall(oldCall); c.State != fsm.Dead || !strings.Contains(c.LastError, "not been in the table") {
+	if c := fx.getCall(oldCall); c.State != fsm.Dead || !strings.Contains(c.LastError, "has not existed for") {
 		t.Fatalf("old: %+v", c)
 	}
 	if c := fx.getCall(youngCall); c.State != fsm.Queued {

@@ -65,7 +65,7 @@ func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) 
 		// A nil Spec means that the function has left the function table. Its name may since have been given
 		// to another workload, which must not receive this call. Return the call to its queue without
 		// counting the attempt.
-		a.finishAttempt(att, releasedResult("the workload has left the table"), now)
+		a.finishAttempt(att, releasedResult("the workload was removed from the function table"), now)
 		return nil
 	}
 	a.markSent(att, now)

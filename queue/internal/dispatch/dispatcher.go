@@ -118,7 +118,7 @@ func New(c Config) *Dispatcher {
 }
 
 // ErrNotLeading means that this node is not the leader, or has not yet applied all entries of earlier terms.
-var ErrNotLeading = errors.New("node does not lead")
+var ErrNotLeading = errors.New("node is not the leader")
 
 // RunAsLeader dispatches calls until ctx is cancelled, and returns soon afterwards. The node calls it on becoming
 // leader, with a context that ends when the leadership does.

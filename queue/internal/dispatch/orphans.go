@@ -105,7 +105,7 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 	}
 	att.finishCommand = &raftcmd.Finish{
 		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
-		Error: fmt.Sprintf("function has not been in the table for %s", a.limits.OrphanedCallTimeout),
+		Error: fmt.Sprintf("the function has not existed for %s", a.limits.OrphanedCallTimeout),
 	}
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	a.releaseSlot(att)

@@ -88,7 +88,7 @@ func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Fin
 	default:
 		reason := result.reason
 		if reason == "" {
-			reason = "no answer"
+			reason = "no response"
 		}
 		return p.retryOrFail(nowMs, 0, reason)
 	}
@@ -144,7 +144,7 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 	}
 	return p.failIfExpired(raftcmd.Finish{
 		Outcome: raftcmd.OutcomePostponed, Status: result.status, NextAttemptUnixMs: nowMs + delay.Milliseconds(),
-		Error: fmt.Sprintf("status %d, to be tried again after %s", result.status, delay.Round(time.Millisecond)),
+		Error: fmt.Sprintf("status %d, retrying after %s", result.status, delay.Round(time.Millisecond)),
 	})
 }
 
@@ -183,7 +183,7 @@ func (p retryPolicy) failIfExpired(finish raftcmd.Finish) raftcmd.Finish {
 	if p.expiresAtMs != 0 && finish.NextAttemptUnixMs > p.expiresAtMs {
 		return raftcmd.Finish{
 			Outcome: raftcmd.OutcomeDead, Status: finish.Status,
-			Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, finish.Error),
+			Error: fmt.Sprintf("%s before its next attempt (%s)", expiredErrorText, finish.Error),
 		}
 	}
 	return finish

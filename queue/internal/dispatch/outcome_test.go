@@ -121,12 +121,12 @@ func TestDecideOutcome(t *testing.T) {
 		},
 		"no response and no reason": {
 			spec: specWithRetries(nil), attempts: 1, result: noResponseResult(""), wantOutcome: raftcmd.OutcomeDead,
-			wantError: "no answer",
+			wantError: "no response",
 		},
 		"unspecified outcome counts as no response": {
 			spec: twoRetries, attempts: 1, result: attemptResult{}, wantOutcome: raftcmd.OutcomeRetry,
 			wantNextAttemptMs: now + 2000,
-			wantError:         "no answer",
+			wantError:         "no response",
 		},
 		"request never sent": {
 			spec: twoRetries, attempts: 3, result: releasedResult("gone"), wantOutcome: raftcmd.OutcomeReleased,

@@ -21,7 +21,7 @@ const maxNameLength = 253
 // ErrInvalidHello means that the first message of a stream is not a wire.Hello, or lacks the edge's name or
 // its incarnation (the ID of the current process).
 var ErrInvalidHello = errors.New(
-	"stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
+	"stream must begin with a hello message with a name and an incarnation of at most 253 bytes each")
 
 // Deliver serves the stream on which one edge (a reverse proxy process) is given async calls to deliver. It
 // runs until the stream, the edge's session (its registration in the replicated state) or this node's

@@ -20,7 +20,7 @@ const MaxPageSize = 1000
 
 // ErrUnknownCursor means that the call given as a page's cursor is not in the list.
 var ErrUnknownCursor = newRouteError(wire.Code_CODE_NOT_FOUND,
-	"The call in after is not known (any more). Begin again from the oldest, without after.")
+	"The call in the after parameter does not exist or has expired. Omit after to restart from the oldest call.")
 
 // Page selects one page of a list of calls.
 type Page struct {
@@ -56,7 +56,7 @@ func (r request) parseSelection() (fsm.Selection, Page, error) {
 	states, isKnownState := statesByName[r.stateParam()]
 	page, err := r.parsePage()
 	if !isKnownState {
-		err = badRequest("state is Queued, Running or Waiting, or Dead to list the calls of a function that failed.")
+		err = badRequest("The state parameter must be Queued, Running, Waiting, or Dead (a function's dead letters).")
 	}
 	return fsm.Selection{Function: r.function, States: states}, page, err
 }
@@ -78,9 +78,9 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 	case err != nil:
 		return nil, err
 	case r.function == "":
-		return nil, badRequest("Say whose calls to cancel: DELETE /async-calls?function=name.")
+		return nil, badRequest("The function parameter is required: DELETE /async-calls?function=name.")
 	case r.stateParam() == "running":
-		return nil, badRequest("Calls that run cannot be cancelled; state is Queued or Waiting, or left out for both.")
+		return nil, badRequest("Running calls cannot be cancelled. Set state to Queued or Waiting, or omit it for both.")
 	}
 	count, err := r.CancelWaiting(ctx, selection, page)
 	return struct {
@@ -90,7 +90,7 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 
 func (r request) listDeadLetters(ctx context.Context) (any, error) {
 	if r.function == "" {
-		return nil, badRequest("Say whose dead calls: GET /async-calls?state=Dead&function=name.")
+		return nil, badRequest("The function parameter is required: GET /async-calls?state=Dead&function=name.")
 	}
 	page, err := r.parsePage()
 	if err != nil {
@@ -99,7 +99,8 @@ func (r request) listDeadLetters(ctx context.Context) (any, error) {
 	calls, err := r.ListDeadLetters(ctx, r.function, page)
 	if errors.Is(err, ErrUnknownCursor) {
 		err = newRouteError(wire.Code_CODE_NOT_FOUND,
-			"The call in after is no dead call of "+r.function+" (any more). Begin again from the newest, without after.")
+			"The call in the after parameter is not among the dead letters of "+r.function+". Omit after to restart from "+
+				"the newest.")
 	}
 	return toCallSummaries(calls, err)
 }
@@ -153,8 +154,8 @@ func (r request) purgeDead(ctx context.Context) (any, error) {
 func (request) rejectPostWithoutRedrive(context.Context) (any, error) {
 	return nil, &routeError{allow: "GET, DELETE", Problem: problem.Problem{
 		Status: http.StatusMethodNotAllowed, Type: "urn:slimfaas:method-not-allowed", Title: "Method not allowed",
-		Detail: "GET lists dead calls, DELETE forgets them; " +
-			"POST /dead-letters/{function}/redrive puts them back into the queue.",
+		Detail: "Use GET to list dead letters, DELETE to purge them, or POST /dead-letters/{function}/redrive to enqueue " +
+			"them again.",
 	}}
 }
 
@@ -162,7 +163,7 @@ func (r request) parsePage() (page Page, err error) {
 	if text := r.query.Get("limit"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 32)
 		if err != nil || n < 1 || n > MaxPageSize {
-			return page, badRequest("limit is a number from 1 to " + strconv.Itoa(MaxPageSize) + ".")
+			return page, badRequest("The limit parameter must be a number from 1 to " + strconv.Itoa(MaxPageSize) + ".")
 		}
 		page.Limit = uint32(n)
 	}
@@ -181,7 +182,8 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 	case err != nil:
 		return raftcmd.ID{}, badRequest(parameter + ": " + err.Error() + ".")
 	case id == callid.ID{} && parameter == "id": // an unset variable in a script must not select all calls
-		return raftcmd.ID{}, badRequest("id: no call has this id. Leave id out for all dead calls of the function.")
+		return raftcmd.ID{}, badRequest(
+			"The id parameter is not a valid call ID. Omit it to select all dead letters of the function.")
 	}
 	return raftcmd.ID(id), nil
 }

@@ -120,7 +120,7 @@ func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskRespons
 		w.WriteHeader(http.StatusOK)
 		w.Response.Body, err = json.Marshal(value)
 		if err != nil {
-			err = newRouteError(wire.Code_CODE_INTERNAL, "Encoding the answer failed: "+err.Error()+".")
+			err = newRouteError(wire.Code_CODE_INTERNAL, "Encoding the response failed: "+err.Error()+".")
 		}
 	}
 	if routeErr, ok := errors.AsType[*routeError](err); ok {
@@ -145,11 +145,11 @@ func routeRequest(ctx context.Context, q Queue, req *wire.AskRequest) (any, erro
 	// Any other unknown route must come from an edge of a newer release.
 	case !req.GetOperator(), handle == nil && strings.Contains(path, "{}/"):
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
-			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")
+			"This path does not exist, or the caller may not access it. GET /status-functions lists the functions.")
 	case handle == nil:
 		return nil, ErrNoRoute
 	case err != nil:
-		return nil, badRequest("The query cannot be read: " + err.Error() + ".")
+		return nil, badRequest("Invalid query string: " + err.Error() + ".")
 	}
 	return handle(request{Queue: q, function: string(req.GetFunction()), query: query}, ctx)
 }

@@ -45,7 +45,7 @@ func TestServeStatusAndBody(t *testing.T) {
 		{"GET /savings", false, 404, "not-found"},
 		{"GET /savings/{}", true, 404, "no function nobody"},
 		{"GET /history?range=year", true, 400, "hour or week"},
-		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Leave id out"},
+		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Omit it to select all"},
 	} {
 		got, err := serveRequest(c.target, c.isOperator)
 		// Errors, and only errors, have the content type application/problem+json.

@@ -35,7 +35,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 	// r.function is the {name} in the request's path. An empty one matches all names.
 	prefix, isWildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
-		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")
+		return nil, badRequest("A wildcard is allowed only at the end of a name, as in reports-*.")
 	}
 	names := []workerName{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
@@ -58,7 +58,7 @@ func (r request) listWorkerNames(ctx context.Context) (any, error) { return r.fi
 // workers nor stored calls.
 func (r request) deleteWorkerNames(ctx context.Context) (any, error) {
 	if r.function == "" {
-		return nil, badRequest("Name what to forget, as in DELETE /workers/reports-*.")
+		return nil, badRequest("Specify the names to delete, as in DELETE /workers/reports-*.")
 	}
 	names, err := r.findWorkerNames(ctx)
 	if err != nil {

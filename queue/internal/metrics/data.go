@@ -10,12 +10,13 @@ import (
 )
 
 var (
-	dataItems = prometheus.NewDesc("slimfaas_data_items", "Values or files that are stored.",
+	dataItems = prometheus.NewDesc("slimfaas_data_items", "Items stored in /data, by table (sets or files).",
 		[]string{"table"}, nil)
-	dataBytes = prometheus.NewDesc("slimfaas_data_bytes", "Bytes of these values or files.",
+	dataBytes = prometheus.NewDesc("slimfaas_data_bytes",
+		"Total size of the items stored in /data, in bytes, by table (sets or files).",
 		[]string{"table"}, nil)
-	dataUsedBytes       = newDesc("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
-	dataIdempotencyKeys = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
+	dataUsedBytes       = newDesc("slimfaas_data_used_bytes", "Bytes counted against the QUEUE_STORE_BYTES quota.")
+	dataIdempotencyKeys = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys retained for writes to /data.")
 )
 
 // storedDataMetrics returns the metrics of the values and files that users store through the data API, or nil

@@ -21,7 +21,7 @@ func newJobDesc(name, help string) *prometheus.Desc {
 }
 
 func newScheduleDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc(name, help+" Only the node that leads has it, for the first 1000 schedules.",
+	return prometheus.NewDesc(name, help+" Reported only by the queue's leader, for the first 1000 schedules.",
 		[]string{"job", "schedule", "id"}, nil)
 }
 
@@ -29,21 +29,23 @@ func newScheduleDesc(name, help string) *prometheus.Desc {
 // failed + cancelled + queued + running, where accepted runs were requested by callers and fired runs were
 // started by schedules. A "place" in the help texts is one of the job's concurrency slots.
 var (
-	runsAccepted          = newJobDesc("slimfaas_job_accepted_total", "Runs that requests have asked for.")
-	runsStartedBySchedule = newJobDesc("slimfaas_job_fired_total", "Runs that schedules have started.")
-	runsSucceeded         = newJobDesc("slimfaas_job_succeeded_total", "Runs that succeeded.")
-	runsFailed            = newJobDesc("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
-	runsCancelled         = newJobDesc("slimfaas_job_cancelled_total", "Runs that were cancelled.")
+	runsAccepted          = newJobDesc("slimfaas_job_accepted_total", "Job runs created by API requests.")
+	runsStartedBySchedule = newJobDesc("slimfaas_job_fired_total", "Job runs created by schedules.")
+	runsSucceeded         = newJobDesc("slimfaas_job_succeeded_total", "Job runs that succeeded.")
+	runsFailed            = newJobDesc("slimfaas_job_failed_total", "Job runs that failed after all their attempts.")
+	runsCancelled         = newJobDesc("slimfaas_job_cancelled_total", "Job runs that were cancelled.")
 	runsQueued            = newJobDesc("slimfaas_job_queued",
-		"Runs that wait for a place, their dependencies or their image.")
+		"Job runs waiting for a concurrency slot, their dependencies or their image.")
 	runsRunning = newJobDesc("slimfaas_job_running",
-		"Runs that have one of the job's places: from before they start until their end is known.")
-	runWaitSeconds = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
+		"Job runs that hold a concurrency slot, from just before they start until their result is known.")
+	runWaitSeconds = newJobDesc("slimfaas_job_wait_seconds",
+		"Time that job runs waited before their first attempt, in seconds.")
 
 	scheduleLastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds",
-		"When a run of the schedule succeeded last; 0: never.")
+		"Unix time of the schedule's last successful run, or 0 if none has succeeded.")
 	scheduleOverdue = newScheduleDesc("slimfaas_job_schedule_overdue_seconds",
-		"For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
+		"Seconds for which a successful run of the schedule has been overdue, or 0 if the latest run succeeded or is still "+
+			"running.")
 
 	jobDescs = []*prometheus.Desc{
 		runsAccepted, runsStartedBySchedule, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning,

@@ -98,83 +98,91 @@ func newDesc(name, help string) *prometheus.Desc { return prometheus.NewDesc(nam
 // that slimfaas_queue_applied_index reports:
 // accepted + redriven = succeeded + dead + cancelled + queued + running + waiting.
 var (
-	callsAccepted     = newFunctionDesc("slimfaas_async_accepted_total", "Calls accepted.")
-	callsRedriven     = newFunctionDesc("slimfaas_async_redriven_total", "Dead calls put back into the queue.")
-	callsSucceeded    = newFunctionDesc("slimfaas_async_succeeded_total", "Calls that succeeded.")
-	callsDeadLettered = newFunctionDesc("slimfaas_async_dead_total", "Calls that failed for good.")
-	callsCancelled    = newFunctionDesc("slimfaas_async_cancelled_total", "Calls that were cancelled.")
-	callsQueued       = newFunctionDesc("slimfaas_async_queued", "Calls that wait for their first try.")
-	callsRunning      = newFunctionDesc("slimfaas_async_running",
-		"Calls being tried, those awaiting a callback included.")
-	callsWaitingForRetry = newFunctionDesc("slimfaas_async_waiting", "Calls that wait for a retry.")
+	callsAccepted = newFunctionDesc("slimfaas_async_accepted_total", "Async calls accepted.")
+	callsRedriven = newFunctionDesc("slimfaas_async_redriven_total",
+		"Dead letters that were enqueued again (redriven).")
+	callsSucceeded    = newFunctionDesc("slimfaas_async_succeeded_total", "Async calls that succeeded.")
+	callsDeadLettered = newFunctionDesc("slimfaas_async_dead_total",
+		"Async calls that failed permanently and became dead letters.")
+	callsCancelled = newFunctionDesc("slimfaas_async_cancelled_total", "Async calls that were cancelled.")
+	callsQueued    = newFunctionDesc("slimfaas_async_queued", "Async calls waiting for their first attempt.")
+	callsRunning   = newFunctionDesc("slimfaas_async_running",
+		"Async calls with an attempt in progress, including those waiting for a callback.")
+	callsWaitingForRetry = newFunctionDesc("slimfaas_async_waiting", "Async calls waiting for a retry.")
 
 	oldestDueCallSeconds = newFunctionDesc("slimfaas_async_oldest_due_seconds",
-		"For how long the oldest call has been due that waits for a try; 0: none waits. Only the node that leads has it.")
+		"Seconds for which the oldest due async call has waited for an attempt, or 0 if none is waiting. Reported only by "+
+			"the queue's leader.")
 
 	// The next four metrics keep the names that they have in SlimFaas for .NET.
-	deadLetters   = newFunctionDesc("slimfaas_dead_letters", "Dead letters that are kept now.")
-	readyItems    = newFunctionDesc("slimfaas_function_queue_ready_items", "Calls that wait for their first try.")
+	deadLetters   = newFunctionDesc("slimfaas_dead_letters", "Dead letters currently stored.")
+	readyItems    = newFunctionDesc("slimfaas_function_queue_ready_items", "Async calls waiting for their first attempt.")
 	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items",
-		"Calls being tried, those awaiting a callback included.")
-	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Calls that wait for a retry.")
+		"Async calls with an attempt in progress, including those waiting for a callback.")
+	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Async calls waiting for a retry.")
 
-	appliedIndex = newDesc("slimfaas_queue_applied_index", "Raft index at which the figures of calls are true.")
+	appliedIndex = newDesc("slimfaas_queue_applied_index",
+		"Index of the last Raft log entry applied on this node. The async call metrics are as of this index.")
 	// Different hashes at the same applied index mean that two nodes have diverged. Only 52 bits are
 	// exported, so that the value is exact as a float64.
 	stateHash = newDesc("slimfaas_queue_state_hash",
-		"Hash of the replicated state at the applied index, equal on all nodes.")
+		"Hash of the replicated state at the applied index. Nodes at the same index have the same hash.")
 	stateBytes = newDesc("slimfaas_queue_state_file_bytes",
-		"Size of the state's file. It does not shrink while the node runs.")
+		"Size of the state file, in bytes. It does not shrink while the node is running.")
 	logPayloadBytes = newDesc("slimfaas_queue_log_payload_bytes",
-		"Payloads of calls that lie in the Raft log only: it is kept for them.")
-	stateFreeBytes  = newDesc("slimfaas_queue_state_file_free_bytes", "What of the state's file is free to be used again.")
-	callsInMemory   = prometheus.NewDesc("slimfaas_queue_calls", "Calls in memory.", []string{"kind"}, nil)
-	idempotencyKeys = newDesc("slimfaas_queue_idempotency_keys", "Idempotency keys remembered.")
-	uploads         = newDesc("slimfaas_queue_uploads", "Bodies on their way whose calls are not accepted yet.")
-	uploadBytes     = newDesc("slimfaas_queue_upload_bytes", "Bytes of those bodies.")
-	sessions        = newDesc("slimfaas_queue_sessions", "Live sessions of edges and scalers.")
+		"Bytes of async call payloads stored only in the Raft log, which is retained for them.")
+	stateFreeBytes = newDesc("slimfaas_queue_state_file_free_bytes", "Reusable free space in the state file, in bytes.")
+	callsInMemory  = prometheus.NewDesc("slimfaas_queue_calls",
+		"Async calls held in this node's memory, by kind (unfinished or finished).", []string{"kind"}, nil)
+	idempotencyKeys = newDesc("slimfaas_queue_idempotency_keys", "Idempotency keys retained for async calls.")
+	uploads         = newDesc("slimfaas_queue_uploads", "Body uploads in progress whose async calls are not accepted yet.")
+	uploadBytes     = newDesc("slimfaas_queue_upload_bytes", "Total size of the body uploads in progress, in bytes.")
+	sessions        = newDesc("slimfaas_queue_sessions", "Active edge and scaler sessions.")
 
 	logAppends = newDesc("slimfaas_raft_log_appends_total",
-		"Commits of this node's Raft log, each of one or more entries.")
+		"Write batches committed to this node's Raft log, each with one or more entries.")
 	logFsyncs  = newDesc("slimfaas_raft_log_fsyncs_total", "Fsyncs of this node's Raft log.")
 	logEntries = newDesc("slimfaas_raft_log_entries_total", "Entries this node wrote to its Raft log.")
 	logBytes   = newDesc("slimfaas_raft_log_bytes_total", "Bytes of commands this node wrote to its Raft log.")
 	logSeconds = newDesc("slimfaas_raft_log_append_seconds_total",
-		"Seconds this node spent in commits of its Raft log, fsyncs included.")
+		"Seconds this node spent committing to its Raft log, including fsyncs.")
 
-	isLeader    = newDesc("slimfaas_queue_leader", "1 on the node that leads.")
-	term        = newDesc("slimfaas_queue_term", "Raft term.")
+	isLeader    = newDesc("slimfaas_queue_leader", "1 if this node is the Raft leader, otherwise 0.")
+	term        = newDesc("slimfaas_queue_term", "Current Raft term.")
 	commitIndex = newDesc("slimfaas_queue_commit_index",
-		"Raft index a majority has, as far as this node knows.")
-	concurrencySlotsInUse = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
+		"Highest Raft log index that this node knows to be committed.")
+	concurrencySlotsInUse = newDesc("slimfaas_queue_run_slots", "Concurrency slots in use. Always 0 on a follower.")
 	// A grant is the Raft command that starts an attempt of a call, and an edge is the proxy that makes the
 	// attempt. A first attempt may be granted in the same log entry that accepts the call.
-	pendingGrants           = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
+	pendingGrants = newDesc("slimfaas_queue_grants_proposed",
+		"Attempt grants proposed to the Raft log and not yet committed.")
 	attemptsGrantedOnAccept = newDesc("slimfaas_queue_direct_tries_total",
-		"First tries that went with the accept of their call, by this node as leader: "+
-			"those calls took two operations of the log and not three.")
+		"Async calls that this node, as leader, committed together with their first attempt, using two log operations "+
+			"instead of three.")
 	edgeStreams         = newDesc("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
 	functionTableSynced = newDesc("slimfaas_queue_table_synced",
-		"1 when this node has had the whole function table; without it nothing is delivered.")
+		"1 once this node has loaded the complete function table. No async calls are delivered until then.")
 
 	clockSkew = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds",
-		"How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
+		"Seconds by which the peer's wall clock is ahead of this node's.", []string{"peer"}, nil)
 
 	clockWithinTolerance = prometheus.NewDesc("slimfaas_queue_clock_trusted",
-		"1 if this node's clock is close enough to the other nodes' for it to lead.", nil, nil)
+		"1 if this node's clock is close enough to the other nodes' clocks for it to be leader.", nil, nil)
 
-	diskUsedRatio     = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
+	diskUsedRatio = newDesc("slimfaas_queue_disk_used_ratio",
+		"Fraction of the data directory's disk that is in use, from 0 to 1.")
 	diskPressureLevel = newDesc("slimfaas_queue_disk_level",
-		"0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
-	diskBallastBytes  = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
+		"Disk pressure level: 0 is normal, 1 rejects new calls, 2 transfers leadership, 3 stops the Raft log from growing.")
+	diskBallastBytes = newDesc("slimfaas_queue_disk_ballast_bytes",
+		"Disk space reserved to be freed when the disk fills up, in bytes.")
 	writeStallSeconds = newDesc("slimfaas_queue_write_hanging_seconds",
-		"How long a write to the data directory has been taking too long; 0: none.")
-	takesPartInElections = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
+		"Duration of a currently stalled write to the data directory, in seconds, or 0 if there is none.")
+	takesPartInElections = newDesc("slimfaas_queue_votes", "1 if this node votes in elections, otherwise 0.")
 
-	busPeers         = newDesc("slimfaas_bus_peers", "Nodes with an open route to this one.")
-	busClients       = newDesc("slimfaas_bus_clients", "Open client connections of this node's bus.")
-	busSlowConsumers = newDesc("slimfaas_bus_slow_consumers_total", "Clients cut because they did not read.")
-	busOverruns      = newDesc("slimfaas_bus_overruns_total", "Times this node was too slow to read its own messages.")
+	busPeers         = newDesc("slimfaas_bus_peers", "Queue nodes with an open message bus route to this node.")
+	busClients       = newDesc("slimfaas_bus_clients", "Open client connections to this node's message bus.")
+	busSlowConsumers = newDesc("slimfaas_bus_slow_consumers_total", "Message bus clients disconnected as slow consumers.")
+	busOverruns      = newDesc("slimfaas_bus_overruns_total", "Times this node consumed its own bus messages too slowly.")
 )
 
 // Describe implements prometheus.Collector.

@@ -83,7 +83,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		if ctx.Err() != nil || time.Now().After(deadline) || !s.Running() {
 			s.Shutdown()
 			s.WaitForShutdown()
-			return nil, fmt.Errorf("starting the bus on %s and %s: listeners did not open (is a port taken?)",
+			return nil, fmt.Errorf("starting the bus on %s and %s: listeners did not open (is a port in use?)",
 				c.ClientAddress, c.RoutesAddress)
 		}
 	}

@@ -67,7 +67,7 @@ var (
 type VersionError struct{ Version byte }
 
 func (e VersionError) Error() string {
-	return fmt.Sprintf("entry has encoding version %d, this program knows 1 to %d only", e.Version, Version)
+	return fmt.Sprintf("entry has encoding version %d, but this program supports only 1 to %d", e.Version, Version)
 }
 
 // opcode identifies the type and layout of an encoded command.

@@ -110,7 +110,7 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 		result := n.batcher.propose(ctx, entryCommands)
 		if result.err != nil {
 			if !isFirstEntry {
-				result.err = fmt.Errorf("proposing the first %d of %d commands went well, then: %w (%w)",
+				result.err = fmt.Errorf("proposed the first %d of %d commands, then failed: %w (%w)",
 					len(results), len(commands),
 					ErrOutcomeUnknown, result.err)
 			}

@@ -237,7 +237,7 @@ func TestLogFullReasonNamesTheNodeWhoseDiskIsFull(t *testing.T) {
 	for _, step := range []struct {
 		usedPercent int64
 		want        string
-	}{{98, "the disk of the queue node queue-0 is 98 % full"}, {86, ""}} {
+	}{{98, "the disk of queue node queue-0 is 98% full"}, {86, ""}} {
 		used.Store(step.usedPercent)
 		eventually(t, "the reason "+step.want, func() bool { return n.LogFullReason() == step.want })
 	}

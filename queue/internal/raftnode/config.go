@@ -117,7 +117,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, err
 	}
 	if _, ok := c.findMember(c.Name); !ok {
-		return c, fmt.Errorf("node %q is not among its members", c.Name)
+		return c, fmt.Errorf("node %q is not listed as a member", c.Name)
 	}
 	return c, nil
 }

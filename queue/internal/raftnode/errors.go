@@ -6,13 +6,13 @@ import "errors"
 // Raft ("handed over", in the messages).
 var (
 	// ErrOutcomeUnknown means that the proposal was submitted, but may or may not be committed.
-	ErrOutcomeUnknown = errors.New("outcome unknown: handed over, not known to be committed")
+	ErrOutcomeUnknown = errors.New("outcome unknown: submitted, but not confirmed as committed")
 	// ErrBusy means that too many proposals are queued, or that the proposal timed out in the queue.
-	ErrBusy = errors.New("not handed over: too much is waiting")
+	ErrBusy = errors.New("not submitted: too many pending proposals")
 	// ErrDiskFull means that the disk is too full for the log to grow.
-	ErrDiskFull = errors.New("not handed over: the disk of this node is full")
+	ErrDiskFull = errors.New("not submitted: this node's disk is full")
 	// ErrStopped means that the node is stopping.
-	ErrStopped = errors.New("not handed over: node is stopping")
+	ErrStopped = errors.New("not submitted: node is stopping")
 )
 
 // ErrNotLeader means that this node is not the leader. Nothing was submitted to Raft.
@@ -22,7 +22,7 @@ type ErrNotLeader struct {
 
 func (e ErrNotLeader) Error() string {
 	if e.Leader == "" {
-		return "node does not lead, and knows of no leader"
+		return "node is not the leader, and no leader is known"
 	}
-	return "node does not lead, " + e.Leader + " does"
+	return "node is not the leader; the leader is " + e.Leader
 }

@@ -106,7 +106,7 @@ func (n *Node) watchElections() {
 // It rejects calls when its own disk is nearly full, or when no majority of nodes has enough space.
 func (n *Node) CallRejectionReason() string {
 	if n.disk.Level() >= disk.LevelRejectCalls {
-		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
+		return fmt.Sprintf("the disk of %s is %.0f%% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
 	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelRejectCalls) {
 		return "the disks of most nodes are nearly full"
@@ -118,7 +118,7 @@ func (n *Node) CallRejectionReason() string {
 // this node's disk is full, or when no majority of nodes has space.
 func (n *Node) LogFullReason() string {
 	if n.disk.Level() >= disk.LevelHaltLog {
-		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
+		return fmt.Sprintf("the disk of queue node %s is %.0f%% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
 	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelHaltLog) {
 		return "the disks of most queue nodes are full"
@@ -160,17 +160,17 @@ func (n *Node) VotingStatus() (isVoting bool, stateName string) {
 func (n *Node) AdmissionStatus() (mayVote bool, waitReason string) {
 	switch state := n.peerCoordinator.admissionState(); state {
 	case admission.Empty:
-		return false, "the data directory is empty: waits until all other nodes of the first start are up"
+		return false, "the data directory is empty: waiting for all other initial members to start"
 	case admission.AwaitingAdd:
-		return false, "not a member yet: waits for `queue add` at a member"
+		return false, "not a member yet: waiting for `queue add` on a member"
 	case admission.Refilling:
 		if isMember, _ := n.OwnMembership(); !isMember {
-			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name +
-				"? `queue members`)"
+			return false, "the leader has not started replicating to this node (check with `queue members` that " +
+				n.config.Name + " is a member)"
 		}
-		return false, "the leader fills the data directory"
+		return false, "copying data from the leader"
 	case admission.Unconfirmed:
-		return false, "waits until most nodes have said that the data directory is not an older copy"
+		return false, "waiting for a majority of nodes to confirm that the data directory is not an older copy"
 	default:
 		return true, ""
 	}

@@ -118,7 +118,8 @@ func (n *Node) initEmptyDir(libraryConfig *raft.Config, state admission.State) e
 	n.peerCoordinator.setAdmissionState(state)
 	switch state {
 	case admission.Refilling:
-		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.RejoinClusterID)
+		n.log.Warn(
+			"rejoining with an empty data directory; data will be copied from the leader", "cluster", n.config.RejoinClusterID)
 		return n.startEpoch(disk.Identity{NodeName: n.config.Name, ClusterID: n.config.RejoinClusterID, IsRefilling: true})
 	case admission.Unconfirmed: // a single-node cluster
 		if err := raft.BootstrapCluster(libraryConfig, n.checksummedLog, n.checksummedLog, n.snapshots, n.network,
@@ -190,7 +191,7 @@ func (n *Node) recordClusterID() {
 	// Epoch 0 means that there is no identity file yet.
 	case clusterID == "" || identity.Epoch == 0 || clusterID == identity.ClusterID:
 	case identity.ClusterID != "":
-		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w",
+		n.fail(fmt.Errorf("%s belongs to cluster %s but contains the state of cluster %s: %w",
 			n.config.Dir, identity.ClusterID, clusterID, ErrForeignDir))
 	default:
 		if err := n.updateIdentity(func(identity *disk.Identity) { identity.ClusterID = clusterID }); err != nil {
@@ -226,7 +227,7 @@ func (n *Node) startEpoch(identity disk.Identity) error {
 // nodes.
 func resetIdentity(dir string, log *logstore.ChecksummedLog, identity disk.Identity) error {
 	if err := os.RemoveAll(filepath.Join(dir, peersFile)); err != nil {
-		return fmt.Errorf("forgetting the other nodes: %w", err)
+		return fmt.Errorf("deleting the saved peer records: %w", err)
 	}
 	identity.DirectoryID, identity.Epoch = randomID(), firstRefilledEpoch
 	if err := log.WriteIdentityCopy(identity); err != nil {

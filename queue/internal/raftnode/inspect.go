@@ -114,7 +114,7 @@ func (d *offlineDir) findProblems() (problems []error) {
 		add(admission.CheckIdentity(toAdmissionIdentity(d.identity), logCopy))
 	}
 	if d.identity.IsRefilling {
-		add(errors.New("the leader was filling the directory: it may lack what was accepted"))
+		add(errors.New("the copy from the leader was not finished: the directory may lack accepted calls"))
 	}
 	// Check that the latest snapshot's metadata file (its record) belongs to this log.
 	add(d.snapshots.VerifyRecord())
@@ -155,7 +155,7 @@ func copyDataDir(dir, dst string) (err error) {
 	options.ReadOnly = true
 	lock, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
-		return fmt.Errorf("opening the raft log (does a node run on %s?): %w", dir, err)
+		return fmt.Errorf("opening the raft log (is a node running on %s?): %w", dir, err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	for _, name := range []string{

@@ -20,7 +20,7 @@ var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 // ErrKindUnsupported means that a proposal was not submitted to Raft because a cluster member runs a release
 // that does not know the kind (pluggable state machine) of one of its commands.
 var ErrKindUnsupported = errors.New(
-	"not handed over: a member of the cluster runs a release that does not know this command yet")
+	"not submitted: a cluster member runs an older release that does not support this command")
 
 // kindVersions returns the newest command version that this release can read for each kind.
 func kindVersions() map[string]uint8 {

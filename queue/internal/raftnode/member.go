@@ -15,7 +15,7 @@ import (
 )
 
 // ErrMembershipChanged means that the membership no longer has the expected version. Nothing was changed.
-var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
+var ErrMembershipChanged = errors.New("the membership changed concurrently")
 
 // Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. RoutesAddress is
 // where the member's embedded message bus accepts connections from those of other members.

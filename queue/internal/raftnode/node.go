@@ -110,7 +110,7 @@ func Open(config Config) (_ *Node, err error) {
 	}()
 
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the data directory: %w", err)
+		return nil, fmt.Errorf("creating the data directory: %w", err)
 	}
 	cacheDropped, err := disk.EvictPageCacheIfWriteFailed(config.Dir)
 	if err != nil {

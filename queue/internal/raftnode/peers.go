@@ -299,7 +299,7 @@ func (p *peerCoordinator) queryRejectedLeader() (retry bool) {
 	// NewlyAdded means that this node is a new member of the leader's cluster, with no earlier votes to
 	// contradict.
 	if err == nil && nextState == admission.NewlyAdded {
-		p.node.log.Info("added to a cluster; the leader will fill the data directory",
+		p.node.log.Info("added to a cluster; data will be copied from the leader",
 			"leader", leader.Name, "cluster", peerStatus.ClusterID)
 		err = p.node.joinCluster(peerStatus.ClusterID)
 	}
@@ -382,7 +382,7 @@ func (p *peerCoordinator) pollPeerOnce(name string) error {
 			"peer", name, "cluster", ownStatus.ClusterID, "says", peerStatus.ClusterID)
 	case isNewlySkewed:
 		p.node.log.Warn(
-			"clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
+			"clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' cannot be leader",
 			"peer", name, "skew", skew.String(), "tolerance", clockTolerance.String())
 	}
 	return nil

@@ -103,7 +103,7 @@ func resolveSurvivor(name string, self Member, lastMembers []Member) (Member, er
 		name = self.Name
 	}
 	if self.Name != "" && self.Name != name {
-		return Member{}, fmt.Errorf("the directory is %q's, not %q's: %w", name, self.Name, ErrForeignDir)
+		return Member{}, fmt.Errorf("the directory belongs to %q, not %q: %w", name, self.Name, ErrForeignDir)
 	}
 	if self.RaftAddress != "" {
 		return self, nil

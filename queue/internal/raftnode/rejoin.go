@@ -17,10 +17,10 @@ import (
 // records its owner, if that file is readable.
 func PrepareRejoin(dir, nodeName, clusterID string) error {
 	if clusterID == "" {
-		return errors.New("giving up a data directory: the installation id of the cluster is needed")
+		return errors.New("the cluster's installation ID is required to rejoin")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("making the data directory: %w", err)
+		return fmt.Errorf("creating the data directory: %w", err)
 	}
 	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	switch {
@@ -30,7 +30,7 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 	case hasIdentity && identity.NodeName != nodeName:
 		return fmt.Errorf("%s belongs to %q, this node is %q: %w", dir, identity.NodeName, nodeName, ErrForeignDir)
 	case hasIdentity && identity.ClusterID != "" && identity.ClusterID != clusterID:
-		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.ClusterID, ErrForeignDir)
+		return fmt.Errorf("%s belongs to cluster %s: %w", dir, identity.ClusterID, ErrForeignDir)
 	}
 	// A running node holds a lock on this database file.
 	logPath := filepath.Join(dir, logstore.BoltFile)
@@ -51,7 +51,7 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 		stateDir, peersFile,
 	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-			return fmt.Errorf("removing what is given up: %w", err)
+			return fmt.Errorf("removing the discarded data: %w", err)
 		}
 	}
 	// IsRefilling marks the directory as waiting for the leader's copy, so that its empty log is not taken

@@ -28,7 +28,7 @@ func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
 ) (err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("making the data directory: %w", err)
+		return fmt.Errorf("creating the data directory: %w", err)
 	}
 	// Earlier releases had a "snapshots" directory.
 	for _, fileName := range []string{

@@ -25,7 +25,7 @@ func (n *Node) TransferTo(ctx context.Context, target string) error {
 	}
 	// SkewedClocks lists only the members whose clock is too far off for them to lead.
 	if skew := n.SkewedClocks()[target]; skew != 0 {
-		return fmt.Errorf("%s cannot lead: its clock is off by %s. Synchronize the clocks first",
+		return fmt.Errorf("%s cannot be leader: its clock is off by %s. Synchronize the clocks first",
 			target, skew.Round(time.Second))
 	}
 	return n.transferLeadership(ctx, target)
@@ -50,7 +50,7 @@ func (n *Node) transferLeadership(ctx context.Context, target string) error {
 	if target != "" {
 		address, err := n.addresses.ServerAddr(raft.ServerID(target))
 		if err != nil {
-			return fmt.Errorf("handing over leadership: %w", err)
+			return fmt.Errorf("transferring leadership: %w", err)
 		}
 		startTransfer = func() raft.Future { return n.raft.LeadershipTransferToServer(raft.ServerID(target), address) }
 	}
@@ -61,7 +61,7 @@ func (n *Node) transferLeadership(ctx context.Context, target string) error {
 		return startTransfer().Error()
 	})
 	if err != nil && n.raft.State() == raft.Leader {
-		return fmt.Errorf("handing over leadership: %w", err)
+		return fmt.Errorf("transferring leadership: %w", err)
 	}
 	return nil
 }

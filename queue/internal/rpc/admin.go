@@ -35,7 +35,7 @@ const (
 )
 
 // ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
-var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
+var ErrMembershipChanged = errors.New("the membership changed concurrently")
 
 // Membership is the cluster's Raft configuration, as one node knows it.
 type Membership struct {
@@ -154,16 +154,16 @@ func (a *Admin) AddMember(
 			return unchangedResponse(m)
 		case existing.GetName() == requested.GetName():
 			return nil, connect.NewError(connect.CodeFailedPrecondition,
-				fmt.Errorf("%s is a member at %s: a node in another place needs another name",
+				fmt.Errorf("%s is already a member at %s: a node at a different address needs a different name",
 					existing.GetName(), existing.GetRaftAddress()))
 		case existing.GetRaftAddress() == requested.GetRaftAddress():
 			return nil, connect.NewError(connect.CodeFailedPrecondition,
-				fmt.Errorf("%s is the address of %s", existing.GetRaftAddress(), existing.GetName()))
+				fmt.Errorf("%s is already the address of %s", existing.GetRaftAddress(), existing.GetName()))
 		}
 	}
 	if len(m.Members) >= maxMembers {
 		return nil, connect.NewError(connect.CodeFailedPrecondition,
-			fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
+			fmt.Errorf("the cluster has %d members, and the maximum is %d", len(m.Members), maxMembers))
 	}
 	return a.applyChange(ctx, MembershipChange{
 		Kind: AddNonvoter, Member: requested, Version: r.Msg.GetConfigurationVersion(),
@@ -172,13 +172,13 @@ func (a *Admin) AddMember(
 
 func validateMember(m *wire.Member) error {
 	if m.GetName() == "" || len(m.GetName()) > maxNameBytes || strings.ContainsAny(m.GetName(), ",= ") {
-		return fmt.Errorf("%q is no name of a member", m.GetName())
+		return fmt.Errorf("%q is not a valid member name", m.GetName())
 	}
 	// The routes address is where the other nodes connect to this member's message bus.
 	for _, address := range []string{m.GetRaftAddress(), m.GetApiAddress(), m.GetRoutesAddress()} {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil || host == "" || port == "" || port == "0" || strings.Contains(address, ",") {
-			return fmt.Errorf("%q of %s is no host:port", address, m.GetName())
+			return fmt.Errorf("address %q of %s is not host:port", address, m.GetName())
 		}
 	}
 	return nil
@@ -195,7 +195,7 @@ func (a *Admin) PromoteMember(
 	member := findMember(m.Members, r.Msg.GetName())
 	switch {
 	case member == nil:
-		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no member", r.Msg.GetName()))
+		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is not a member", r.Msg.GetName()))
 	case member.GetVoter():
 		return unchangedResponse(m)
 	}
@@ -246,7 +246,7 @@ func (a *Admin) queryMember(ctx context.Context, member *wire.Member) (*wire.Clu
 		return nil, err
 	}
 	if status.GetNode() != member.GetName() {
-		return nil, fmt.Errorf("%s is answered by %s", member.GetName(), status.GetNode())
+		return nil, fmt.Errorf("the address of %s is served by %s", member.GetName(), status.GetNode())
 	}
 	return status, nil
 }
@@ -266,7 +266,7 @@ func (a *Admin) RemoveMember(
 		return unchangedResponse(m)
 	case member.GetName() == a.config.Name:
 		return nil, connect.NewError(connect.CodeFailedPrecondition,
-			fmt.Errorf("%s leads: hand the leadership over first (queue transfer)", a.config.Name))
+			fmt.Errorf("%s is the leader: transfer leadership first (queue transfer)", a.config.Name))
 	}
 	if member.GetVoter() && !r.Msg.GetForce() {
 		if err := a.checkQuorumWithout(ctx, m.Members, member.GetName()); err != nil {
@@ -314,7 +314,7 @@ func (a *Admin) Transfer(
 		return connect.NewResponse(&wire.TransferResponse{}), nil
 	}
 	if member := findMember(m.Members, targetName); targetName != "" && (member == nil || !member.GetVoter()) {
-		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no voter", targetName))
+		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is not a voter", targetName))
 	}
 	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
@@ -366,7 +366,7 @@ func (a *Admin) Backup(
 func (a *Admin) applyChange(ctx context.Context, c MembershipChange) (*connect.Response[wire.ChangeResponse], error) {
 	if c.Version == 0 {
 		return nil, connect.NewError(connect.CodeInvalidArgument,
-			errors.New("configuration_version is needed: a change says what it was decided on"))
+			errors.New("configuration_version is required, to detect concurrent membership changes"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()

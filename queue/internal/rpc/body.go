@@ -61,7 +61,7 @@ func (su *submission) addDropUpload(d *wire.DropUpload, opIndex int) {
 }
 
 var errAttemptNotRunning = connect.NewError(connect.CodeNotFound,
-	errors.New("no try of this call with this fence is under way, or it has no body of its own"))
+	errors.New("the call has no running attempt with this fencing token, or no separately stored body"))
 
 // ReadPayload streams the request body of a running attempt. It reads a part only after sending the previous
 // one, so only one part is in memory however slowly the function receives it. If the attempt ends and the
@@ -88,7 +88,7 @@ func (s *Server) ReadPayload(
 	offset := r.Msg.GetOffset()
 	if offset >= body.Size {
 		return connect.NewError(connect.CodeInvalidArgument,
-			fmt.Errorf("offset %d is behind the body's %d bytes", offset, body.Size))
+			fmt.Errorf("offset %d is beyond the body's %d bytes", offset, body.Size))
 	}
 	offsetInPart := offset % uint64(body.PartSize)
 	for n := uint32(offset / uint64(body.PartSize)); n < body.Parts; n++ {
@@ -102,10 +102,10 @@ func (s *Server) ReadPayload(
 			}
 			s.config.Log.Error("reading a part of a stored body failed", "id", id.String(), "part", n, "err", err)
 			return connect.NewError(connect.CodeInternal,
-				errors.New("a part of the body cannot be read; the reason is in the log of this node"))
+				errors.New("a part of the body cannot be read; check this node's log"))
 		}
 		if offsetInPart >= uint64(len(data)) {
-			return connect.NewError(connect.CodeInternal, fmt.Errorf("part %d has %d bytes, too few", n, len(data)))
+			return connect.NewError(connect.CodeInternal, fmt.Errorf("part %d is too short (%d bytes)", n, len(data)))
 		}
 		if err := stream.Send(&wire.ReadPayloadResponse{Data: data[offsetInPart:]}); err != nil {
 			return err

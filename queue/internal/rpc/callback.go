@@ -48,7 +48,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 		return nil, nil // the job has no callback function
 	}
 	if err := s.config.Table.WaitSynced(ctx); err != nil {
-		return nil, fmt.Errorf("find the function that is told how a run has ended: %w", table.ErrNotSynced)
+		return nil, fmt.Errorf("find the completion callback's function: %w", table.ErrNotSynced)
 	}
 	name, err := s.resolveCallbackFunction(target)
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 		Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
 	})
 	if err != nil {
-		return nil, fmt.Errorf("encode the call that tells of a run: %w", err)
+		return nil, fmt.Errorf("encode the completion callback: %w", err)
 	}
 	id := newCallID(now)
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
@@ -139,6 +139,6 @@ func (s *Server) resolveCallbackFunction(target callbackTarget) (name string, er
 			}
 		}
 	}
-	return "", fmt.Errorf("%s names %s, and there is no such function that this job may call",
+	return "", fmt.Errorf("%s names %s, which does not exist or may not be called by this job",
 		job.AnnotationCallbackFunction, target.function)
 }

@@ -58,7 +58,7 @@ func (l leaderAPI) listPage(
 func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, bounds httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
-			errors.New("only calls of one function that wait can be cancelled"))
+			errors.New("only the waiting calls of one function can be cancelled"))
 	}
 	if selection.States == nil {
 		selection.States = []fsm.State{fsm.Queued, fsm.Delayed}
@@ -134,7 +134,7 @@ func (s *Server) runInBatches(
 			return 0, s.toRPCError(err)
 		default:
 			return 0, connect.NewError(connect.CodeAborted,
-				fmt.Errorf("%d calls were dealt with, and perhaps more: %w", count, err))
+				fmt.Errorf("at least %d calls were processed: %w", count, err))
 		}
 	}
 }

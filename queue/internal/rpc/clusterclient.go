@@ -83,7 +83,7 @@ func (p *ClusterClient) PullTable(
 		}
 		p.lastFailedAddress = ""
 		if source == "" {
-			yield(nil, errors.New("no scaler leads, as far as this node knows"))
+			yield(nil, errors.New("this node knows of no leading scaler"))
 			return
 		}
 		if err := p.pullTableFrom(ctx, source, sinceVersion, yield); err != nil {
@@ -119,7 +119,7 @@ func (p *ClusterClient) StreamLog(
 ) error {
 	source := p.scalerLeaderAddress()
 	if source == "" {
-		return connect.NewError(connect.CodeUnavailable, errors.New("no scaler leads, as far as this node knows"))
+		return connect.NewError(connect.CodeUnavailable, errors.New("this node knows of no leading scaler"))
 	}
 	request := connect.NewRequest(logRequest)
 	request.Header().Set("Authorization", "Bearer "+p.token)
@@ -143,7 +143,7 @@ func (p *ClusterClient) Cluster(ctx context.Context, address string) (*wire.Clus
 	request.Header().Set("Authorization", "Bearer "+p.token)
 	resp, err := wireconnect.NewQueueServiceClient(p.client, p.scheme+address).Cluster(ctx, request)
 	if err != nil {
-		return nil, fmt.Errorf("asking %s: %w", address, err)
+		return nil, fmt.Errorf("querying %s: %w", address, err)
 	}
 	return resp.Msg, nil
 }

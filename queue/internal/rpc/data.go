@@ -72,7 +72,7 @@ func (su *submission) logFullReason() string {
 // would retry the write until its timeout and then wrongly report that the queue has no quorum.
 func diskFullResponse(reason string) *wire.DataResponse {
 	w := httpapi.NewRecorder()
-	data.WriteProblem(w, data.Unavailable(reason+". Free or add disk space, then send the write again."))
+	data.WriteProblem(w, data.Unavailable(reason+". Free or add disk space, then retry."))
 	return &wire.DataResponse{Answer: w.Response}
 }
 

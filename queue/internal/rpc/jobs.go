@@ -44,12 +44,12 @@ func (s *Server) Change(
 	changes := r.Msg.GetChanges()
 	if len(changes) == 0 || len(changes) > wire.MaxBatchOps {
 		return nil, connect.NewError(connect.CodeInvalidArgument,
-			fmt.Errorf("a request has 1 to %d changes", wire.MaxBatchOps))
+			fmt.Errorf("a request must have 1 to %d changes", wire.MaxBatchOps))
 	}
 	for _, change := range changes {
 		if requiredRole := roleOfJobChange(change); requiredRole != role {
 			return nil, connect.NewError(connect.CodePermissionDenied,
-				fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
+				fmt.Errorf("role %s may not request %T", role, change.GetChange()))
 		}
 	}
 	// An edge's changes are checked against the catalog, the job configurations that the scaler publishes.
@@ -121,7 +121,7 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 	case *wire.JobChange_Cancel:
 		// principalOf returns the caller on whose behalf the edge sent the request.
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
-			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
+			return refusalf(wire.Code_CODE_NOT_FOUND, "job run not found"), nil
 		}
 		// The state machine sends this callback only if the run is still queued. An active run gets its
 		// callback when the scaler reports its end.
@@ -194,8 +194,7 @@ func (s *Server) admitRun(
 	return nil
 }
 
-const jobsUnsupportedDetail = "a queue node runs an older release, which knows no jobs. " +
-	"They work when all queue nodes are upgraded"
+const jobsUnsupportedDetail = "a queue node runs an older release that does not support jobs; upgrade all queue nodes"
 
 // jobCatalog returns the job configurations, in the form of the Configure change with which the leading
 // scaler published them, or nil if it has not yet.
@@ -233,7 +232,7 @@ func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.O
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, jobsUnsupportedDetail)
 	case catalog == nil:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE,
-			"no scaler has said yet which jobs there are; try again in some seconds")
+			"no scaler has published the list of jobs yet; retry in a few seconds")
 	// Unavailable, if set, explains why this installation cannot run jobs.
 	case catalog.GetUnavailable() != "":
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", catalog.GetUnavailable())
@@ -261,7 +260,7 @@ func buildRun(
 }
 
 func jobNotFound(name string) *wire.OpResult {
-	return refusalf(wire.Code_CODE_NOT_FOUND, "there is no job %s", name)
+	return refusalf(wire.Code_CODE_NOT_FOUND, "job %s not found", name)
 }
 
 // findJobConfig returns the configuration of the named job, falling back to the default configuration. It
@@ -281,7 +280,7 @@ func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfigurati
 func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Configuration, error) {
 	jobConfig := findJobConfig(catalog, name)
 	if jobConfig == nil {
-		return "", job.Configuration{}, fmt.Errorf("there is no job %s, and no configuration %q for all others",
+		return "", job.Configuration{}, fmt.Errorf("job %s not found, and there is no fallback configuration %q",
 			name, job.DefaultConfigurationName)
 	}
 	var configuration job.Configuration
@@ -312,17 +311,17 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 	})
 	switch {
 	case totalRuns >= maxUnfinishedRuns:
-		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", totalRuns, maxUnfinishedRuns)
+		return refusalf(wire.Code_CODE_FULL, "%d job runs are unfinished, the limit is %d", totalRuns, maxUnfinishedRuns)
 	case runsOfJob >= quota:
 		return &wire.OpResult{
 			// REASON_FUNCTION stands for the quota of one function, and here for that of one job.
 			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
-			Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", runsOfJob, name, quota),
+			Detail: fmt.Sprintf("%d runs of job %s are unfinished, the limit is %d", runsOfJob, name, quota),
 		}
 	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && anonymousRuns >= quota:
 		return &wire.OpResult{
 			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
-			Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d",
+			Detail: fmt.Sprintf("%d runs from external callers without an API key are unfinished, the limit is %d",
 				anonymousRuns, quota),
 		}
 	}
@@ -459,7 +458,7 @@ func (s *Server) ListJobs(
 		catalog = state.Config()
 		resp.Unavailable = catalog.GetUnavailable()
 		if catalog == nil {
-			resp.Unavailable = "no scaler has said yet which jobs there are"
+			resp.Unavailable = "no scaler has published the list of jobs yet"
 		}
 		if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
 			resp.Unavailable = jobsUnsupportedDetail

@@ -99,7 +99,7 @@ func parseSelection(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
 	case wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING:
 		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers; WAITING is fsm.Delayed
 	default:
-		err = connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("calls in state %v have ended", state))
+		err = connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("calls in state %v are finished", state))
 	}
 	return selection, httpapi.Page{After: cursorID, Limit: r.GetLimit()}, err
 }

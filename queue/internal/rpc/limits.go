@@ -90,7 +90,7 @@ func (a *quotaChecker) computeQuota(freeBytes int64) fsm.Usage {
 // submit calls. percent is Config.QuotaPercent, and freeBytes is Node.AvailableBytes.
 func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, responseBytes uint64) string {
 	if freeBytes <= 0 {
-		return "the disk of the queue is nearly full"
+		return "the queue's disk is nearly full"
 	}
 	a := quotaChecker{config: &Config{QuotaPercent: percent}, totalUsage: m.TotalUsage()}
 	quota := a.computeQuota(freeBytes)
@@ -102,9 +102,9 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 	case quota.Bytes == 0:
 		return ""
 	case m.UsageOf(c.Function).ResponseBytes+responseBytes > functionQuota.Bytes/2:
-		return "the kept results of " + c.Function + " take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
+		return "the stored results of " + c.Function + " have used its quota of the queue (QUEUE_SHARE_PERCENT)"
 	case c.External && m.ExternalUsage().ResponseBytes+responseBytes > quota.Bytes/2:
-		return "the kept results of callers from outside without a key take as much of the queue as they may " +
+		return "the stored results of external callers without an API key have used their quota of the queue " +
 			"(QUEUE_SHARE_PERCENT)"
 	default:
 		return ""
@@ -146,14 +146,14 @@ func (a *quotaChecker) admitCommand(c raftcmd.Command) (reason wire.Reason, deta
 	limit := a.config.MaxUnfinishedCalls
 	isQueueFull := limit > 0 && a.totalUsage.Calls >= limit
 	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && isQueueFull { // refuse before the caller uploads the rest
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.totalUsage.Calls, limit)
+		return 0, fmt.Sprintf("%d calls are already waiting, the limit is %d", a.totalUsage.Calls, limit)
 	}
 	accept, ok := c.(raftcmd.Accept)
 	if !ok || a.machine.IsDuplicate(accept) {
 		return 0, ""
 	}
 	if isQueueFull {
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.totalUsage.Calls, limit)
+		return 0, fmt.Sprintf("%d calls are already waiting, the limit is %d", a.totalUsage.Calls, limit)
 	}
 	additional := fsm.Usage{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
 	if accept.Key != "" {
@@ -170,7 +170,7 @@ func (a *quotaChecker) admitCommand(c raftcmd.Command) (reason wire.Reason, deta
 	}
 	if accept.External {
 		if exceeded := describeExceededQuota(addUsage(a.anonymousUsage, additional), additional, a.quota); exceeded != "" {
-			return wire.Reason_REASON_OUTSIDE, "callers from outside without a key have " + exceeded
+			return wire.Reason_REASON_OUTSIDE, "external callers without an API key have " + exceeded
 		}
 		a.anonymousUsage = addUsage(a.anonymousUsage, additional)
 	}
@@ -188,11 +188,11 @@ func addUsage(a, b fsm.Usage) fsm.Usage {
 func describeExceededQuota(usage, additional, quota fsm.Usage) string {
 	switch {
 	case quota.Calls > 0 && usage.Calls > quota.Calls:
-		return fmt.Sprintf("as many calls in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Calls)
+		return fmt.Sprintf("reached the quota of queued calls (%d, QUEUE_SHARE_PERCENT)", quota.Calls)
 	case quota.Bytes > 0 && usage.Bytes > quota.Bytes:
-		return fmt.Sprintf("as many bytes in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Bytes)
+		return fmt.Sprintf("reached the quota of queued bytes (%d, QUEUE_SHARE_PERCENT)", quota.Bytes)
 	case quota.Keys > 0 && additional.Keys > 0 && usage.Keys > quota.Keys:
-		return fmt.Sprintf("as many idempotency keys in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Keys)
+		return fmt.Sprintf("reached the quota of idempotency keys (%d, QUEUE_SHARE_PERCENT)", quota.Keys)
 	default:
 		return ""
 	}

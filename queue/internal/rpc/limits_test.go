@@ -115,11 +115,11 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		size        int
 		wantDetail  string
 	}{
-		{"video", true, 226, "the kept results of video"}, // anonymous callers get nine tenths of the 250 bytes
+		{"video", true, 226, "the stored results of video"}, // anonymous callers get nine tenths of the 250 bytes
 		{"video", true, 225, ""},
-		{"other", true, 26, "callers from outside"},
+		{"other", true, 26, "external callers"},
 		{"other", true, 25, ""},
-		{"video", false, 26, "the kept results of video"},
+		{"video", false, 26, "the stored results of video"},
 		{"video", false, 25, ""},
 		{"shop", false, 250, ""},
 	} {

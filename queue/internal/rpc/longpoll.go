@@ -26,7 +26,8 @@ func (s *Server) longPoll(
 		// Register before the first check, so that no signal is missed.
 		wakeups, stop, ok := s.waiters.add(id)
 		if !ok {
-			return connect.NewError(connect.CodeResourceExhausted, errors.New("too many wait for an end; ask without a wait"))
+			return connect.NewError(connect.CodeResourceExhausted, errors.New(
+				"too many long-polling requests; retry without a wait"))
 		}
 		defer stop()
 		finishedSignal = wakeups

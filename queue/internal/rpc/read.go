@@ -138,7 +138,7 @@ func (s *Server) GetResult(
 		if current.ResponseSeq == call.ResponseSeq {
 			// the response has not expired in the meantime, so this is a real failure
 			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
-			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
+			return nil, connect.NewError(connect.CodeInternal, errors.New("the stored response cannot be read"))
 		}
 	}
 	return connect.NewResponse(resp), nil

@@ -57,7 +57,7 @@ func authorizeOps(role string, ops []*wire.Op) error {
 	for _, op := range ops {
 		if requiredRole := roleOfOp(op); requiredRole != "" && requiredRole != role {
 			return connect.NewError(connect.CodePermissionDenied,
-				fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), requiredRole))
+				fmt.Errorf("role %s may not request %T, which requires the role %s", role, op.GetOp(), requiredRole))
 		}
 	}
 	return nil

@@ -46,11 +46,11 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	}
 	// A key arrives as a hash. HashIdempotencyKey is called only for the length of one.
 	if len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", "")) || len(put.GetSchedules()) == 0 {
-		return refusalf(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
+		return refusalf(wire.Code_CODE_INVALID, "a schedule key must have 16 bytes and at least one schedule")
 	}
 	for i, sched := range put.GetSchedules() {
 		if len(sched.GetId()) != len(raftcmd.ID{}) {
-			return refusalf(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
+			return refusalf(wire.Code_CODE_INVALID, "a schedule ID must have 16 bytes")
 		}
 		if len(sched.GetSchedule()) > job.MaxScheduleBytes {
 			return refusalf(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d",
@@ -176,7 +176,7 @@ func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.O
 		case sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && anonymousCount > quota:
 			return &wire.OpResult{
 				Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
-				Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d",
+				Detail: fmt.Sprintf("external callers without an API key would have %d schedules, the limit is %d",
 					anonymousCount, quota),
 			}
 		}
@@ -196,7 +196,7 @@ func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResu
 		}
 	})
 	if !isVisible {
-		return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such schedule")
+		return refusalf(wire.Code_CODE_NOT_FOUND, "schedule not found")
 	}
 	return nil
 }
@@ -218,9 +218,9 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 	})
 	switch {
 	case sched == nil:
-		return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such schedule"), nil
+		return refusalf(wire.Code_CODE_NOT_FOUND, "schedule not found"), nil
 	case fire.GetInstantUnixMs() <= sched.GetLastUnixMs():
-		return refusalf(wire.Code_CODE_CONFLICT, "this instant was fired before, or a later one"), nil
+		return refusalf(wire.Code_CODE_CONFLICT, "the schedule has already fired at or after this time"), nil
 	}
 	schedule, err := job.ParseSchedule(sched.GetSchedule())
 	if err != nil {
@@ -232,7 +232,7 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 	switch schedule.ConcurrencyPolicy {
 	case job.Forbid:
 		if previousIsUnfinished {
-			return refusalf(wire.Code_CODE_FULL, "the run before has not ended"), nil
+			return refusalf(wire.Code_CODE_FULL, "the previous run has not finished"), nil
 		}
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	case job.Replace:
@@ -263,7 +263,7 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 // missingJobDetail returns the message for a schedule whose job no longer exists. Such a schedule does not
 // fall back to the default job configuration.
 func missingJobDetail(sched *wire.JobSchedule) string {
-	return "there is no job " + sched.GetJob() + " any more"
+	return "job " + sched.GetJob() + " no longer exists"
 }
 
 // schedulePermissions returns the permissions with which a schedule starts runs. Configured means that the

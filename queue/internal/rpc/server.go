@@ -56,7 +56,7 @@ const (
 // Errors of a proposal or a read. Any other error also means that nothing was proposed.
 var (
 	// ErrNotLeader means that this node is not the leader, and that nothing was proposed.
-	ErrNotLeader = errors.New("node does not lead")
+	ErrNotLeader = errors.New("node is not the leader")
 	// ErrOutcomeUnknown means that the commands were proposed, and may or may not have been committed.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
@@ -218,9 +218,9 @@ func (s *Server) NotLeader() error {
 	}
 	text := "no leader is known"
 	if cluster.GetLeader() != "" {
-		text = cluster.GetLeader() + " leads"
+		text = "the leader is " + cluster.GetLeader()
 	}
-	err := connect.NewError(connect.CodeUnavailable, errors.New("node does not lead: "+text))
+	err := connect.NewError(connect.CodeUnavailable, errors.New("node is not the leader: "+text))
 	detail, detailErr := connect.NewErrorDetail(&wire.NotLeader{
 		LeaderName: cluster.GetLeader(), LeaderApi: cluster.GetLeaderApi(),
 	})

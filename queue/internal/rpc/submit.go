@@ -53,7 +53,7 @@ func (s *Server) Submit(
 			batch.setResults(results, index)
 		case errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, context.Canceled) ||
 			errors.Is(err, context.DeadlineExceeded):
-			batch.failProposedOps(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
+			batch.failProposedOps(wire.Code_CODE_UNKNOWN, "submitted, but not confirmed as committed")
 		case errors.Is(err, ErrNotLeader):
 			return nil, s.NotLeader()
 		default:
@@ -131,7 +131,7 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 		if su.checkName("session", o.GetName(), opIndex) && su.checkName("incarnation", o.GetIncarnation(), opIndex) &&
 			su.checkLength("address", o.GetAddress(), opIndex) {
 			if su.isSessionNameTaken(o) {
-				su.refuseOps(opIndex, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
+				su.refuseOps(opIndex, 1, wire.Code_CODE_CONFLICT, "the name is in use by an active session of another kind")
 				break
 			}
 			su.addCommand(raftcmd.OpenSession{
@@ -141,7 +141,7 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 	case *wire.Op_CloseSession:
 		if !su.ownsSession(op.CloseSession) {
 			su.refuseOps(opIndex, 1, wire.Code_CODE_NOT_FOUND,
-				"the caller has no such session: a session is closed by who opened it, with its incarnation")
+				"session not found: only the caller that opened a session can close it, with the same incarnation")
 			break
 		}
 		su.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{firstOp: opIndex, opCount: 1})
@@ -251,12 +251,12 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 	}
 	if a.GetSize() != 0 && a.GetSize() != uint64(len(payload)) {
 		return refuse(wire.Code_CODE_INVALID,
-			fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
+			fmt.Sprintf("payload is declared as %d bytes but has %d", a.GetSize(), len(payload)))
 	}
 	// A large request body is not in the payload. It was uploaded beforehand, in parts (see addPutPart).
 	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Checksum: a.GetBodySum()}
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
-		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
+		return refuse(wire.Code_CODE_INVALID, "the body's part count does not match its size")
 	}
 	accept := raftcmd.Accept{ID: id, Function: storedName, Payload: payload, AcceptOptions: options, Body: body}
 	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
@@ -394,7 +394,7 @@ func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex
 	return nil
 }
 
-const noAttemptDetail = "no try of this call of this function is under way"
+const noAttemptDetail = "this call of this function has no attempt in progress"
 
 // addActivity adds the command that records when functions were last active.
 func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {

@@ -65,13 +65,13 @@ func (s *Server) ChangeWorkers(
 
 func validateWorkerChanges(change *wire.ChangeWorkersRequest) error {
 	if max(len(change.GetJoins()), len(change.GetLeaves())) > wire.MaxWorkerChanges {
-		return fmt.Errorf("more than %d workers join or leave", wire.MaxWorkerChanges)
+		return fmt.Errorf("more than %d worker changes in one request", wire.MaxWorkerChanges)
 	}
 	for _, j := range change.GetJoins() {
 		w, f := j.GetWorker(), j.GetFunction()
 		if w == nil || !function.ValidName(f.GetName()) ||
 			max(len(w.GetId()), len(w.GetEdge()), len(f.GetNamespace())) > maxNameBytes {
-			return errors.New("a worker or its function has no proper name")
+			return errors.New("a worker or its function has an invalid name")
 		}
 	}
 	return nil
@@ -131,12 +131,12 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
 			// Refused: the worker would receive the calls that a removed workload left under this name. Edges
 			// of older releases do not know this verdict, and show NotNow instead.
-			p.response.NotNow = "calls of a workload are stored under the name"
+			p.response.NotNow = "a workload's calls are stored under this name"
 			continue
 		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
 			// A departed name is a function name whose workers have all left. Such names are limited for each
 			// owner: an API key's owner, all external workers together, or a namespace.
-			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
+			p.response.NotNow = "too many names of disconnected workers have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		}
 		// CallsWait tells the state machine that unfinished calls are stored under the name.
@@ -162,7 +162,7 @@ func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
 	case !sessionExists || s.Expired:
 		return "the edge has no session with the queue"
 	case !p.scalerIsWatching || !p.server.config.Table.Synced():
-		return "no scaler of this release runs"
+		return "no scaler of this release is running"
 	}
 	return ""
 }
@@ -189,7 +189,7 @@ func (s *Server) proposeWorkerCommands(
 		c.KeepMs = s.config.WorkerFunctionRetention.Milliseconds() // how long a function outlives its last worker
 		body, err := proto.Marshal(c)
 		if err != nil {
-			return nil, fmt.Errorf("encoding a change of workers: %w", err)
+			return nil, fmt.Errorf("encoding a worker change: %w", err)
 		}
 		commands[i] = raftcmd.KindCommand{Kind: workerfsm.Kind.Number, Body: body}
 	}
@@ -205,7 +205,7 @@ func (s *Server) EndWorkerCall(
 ) (*connect.Response[wire.EndWorkerCallResponse], error) {
 	result, resp := r.Msg, connect.NewResponse(&wire.EndWorkerCallResponse{})
 	if len(result.GetId()) != len(raftcmd.ID{}) {
-		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("the id is not that of a call"))
+		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("invalid call ID"))
 	}
 	id := raftcmd.ID(result.GetId())
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

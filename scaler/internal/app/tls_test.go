@@ -29,7 +29,7 @@ func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 			Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://127.0.0.1:1"}},
 		}, ""},
 		"non-loopback API": {Options{Listen: Listen{APIAddress: ":1"}},
-			"refusing to serve an internal link unencrypted"},
+			"refusing to serve internal traffic unencrypted"},
 		"remote queue": {Options{
 			Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}},
 		}, "refusing to send the scaler's token unencrypted to queue-0:1"},

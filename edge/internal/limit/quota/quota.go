@@ -43,7 +43,7 @@ func CallerOf(keyHolder string, addr netip.Addr) Caller {
 // Name returns a description of the caller for logs.
 func (c Caller) Name() string {
 	if c.keyHolder != "" {
-		return "holder of the key " + c.keyHolder
+		return "API key " + c.keyHolder
 	}
 	return c.network.String()
 }

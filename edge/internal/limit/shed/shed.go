@@ -36,14 +36,14 @@ const minInterval = 100 * time.Millisecond
 func (r Rule) Validate() error {
 	var errs []error
 	if r.LowPercent < 0 || r.HighPercent > 100 || r.LowPercent >= r.HighPercent {
-		errs = append(errs, fmt.Errorf("limits of %v %% and %v %%: expected 0 <= low < high <= 100",
+		errs = append(errs, fmt.Errorf("invalid CPU thresholds %v%% and %v%%: expected 0 <= low < high <= 100",
 			r.LowPercent, r.HighPercent))
 	}
 	if r.Interval < minInterval {
-		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Interval, minInterval))
+		errs = append(errs, fmt.Errorf("invalid interval %v: expected at least %v", r.Interval, minInterval))
 	}
 	if r.RetryAfter < 0 {
-		errs = append(errs, fmt.Errorf("a Retry-After of %v: expected at least 0", r.RetryAfter))
+		errs = append(errs, fmt.Errorf("invalid Retry-After %v: expected at least 0", r.RetryAfter))
 	}
 	return errors.Join(errs...)
 }

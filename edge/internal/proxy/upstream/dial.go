@@ -78,7 +78,7 @@ func checkDialAddress(_, address string, _ syscall.RawConn) error {
 	}
 	addr := addrPort.Addr().Unmap()
 	if addr.IsLinkLocalUnicast() || addr.IsMulticast() || addr.IsUnspecified() {
-		return fmt.Errorf("address %s is not one a function may have", addr)
+		return fmt.Errorf("address %s is not allowed for a function", addr)
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (rea
 		n, err := body.Read(buffer)
 		sentBytes += int64(n)
 		if sentBytes > length {
-			return fmt.Errorf("the body is longer than the %d bytes that were announced", length), nil
+			return fmt.Errorf("the body is longer than its declared length of %d bytes", length), nil
 		}
 		if n > 0 {
 			if _, err := c.Conn.Write(buffer[:n]); err != nil {
@@ -211,9 +211,9 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	if request == nil {
 		switch _, err := c.reader.Peek(1); {
 		case err == io.EOF: // Read returns io.EOF unwrapped
-			return nil, fmt.Errorf("reading the answer: %w", io.ErrUnexpectedEOF)
+			return nil, fmt.Errorf("reading the response: %w", io.ErrUnexpectedEOF)
 		case err != nil:
-			return nil, fmt.Errorf("reading the answer: %w", err)
+			return nil, fmt.Errorf("reading the response: %w", err)
 		}
 		if resp := http1.ReadResponse(c.reader); resp != nil {
 			return resp, nil
@@ -225,20 +225,20 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		switch {
 		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			// The parse error may only be a symptom of the failed read.
-			return nil, fmt.Errorf("reading the answer: %w", c.headerErr)
+			return nil, fmt.Errorf("reading the response: %w", c.headerErr)
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, ErrInvalidResponse):
-			return nil, fmt.Errorf("reading the answer: %w", err)
+			return nil, fmt.Errorf("reading the response: %w", err)
 		case err != nil:
-			return nil, fmt.Errorf("reading the answer: %w: %w", ErrInvalidResponse, err)
+			return nil, fmt.Errorf("reading the response: %w: %w", ErrInvalidResponse, err)
 		case resp.StatusCode == http.StatusSwitchingProtocols && c.offeredUpgrade == "":
-			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrInvalidResponse)
+			return nil, fmt.Errorf("reading the response: status 101 without an upgrade request: %w", ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.offeredUpgrade, resp.Header.Get("Upgrade")):
-			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w",
+			return nil, fmt.Errorf("reading the response: upgraded to %q instead of the requested %q: %w",
 				resp.Header.Get("Upgrade"), c.offeredUpgrade, ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols:
 			return resp, nil
 		case resp.StatusCode < 100 || resp.StatusCode > 999:
-			return nil, fmt.Errorf("reading the answer: status %d: %w", resp.StatusCode, ErrInvalidResponse)
+			return nil, fmt.Errorf("reading the response: status %d: %w", resp.StatusCode, ErrInvalidResponse)
 		case resp.StatusCode < 200:
 			on1xx(resp)
 		default:

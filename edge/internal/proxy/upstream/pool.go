@@ -279,7 +279,7 @@ func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
 	}
 	c.readDeadline = deadline
 	if err := c.SetReadDeadline(deadline); err != nil {
-		return fmt.Errorf("bounding the wait for the answer: %w", err)
+		return fmt.Errorf("setting the response deadline: %w", err)
 	}
 	return nil
 }
@@ -311,7 +311,7 @@ func (l *headerLimitReader) Read(p []byte) (int, error) {
 		return l.read(p)
 	}
 	if l.headerBytesLeft <= 0 {
-		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeaderBytes, ErrInvalidResponse)
+		return 0, fmt.Errorf("the response headers exceed %d bytes: %w", l.maxHeaderBytes, ErrInvalidResponse)
 	}
 	if len(p) > l.headerBytesLeft {
 		p = p[:l.headerBytesLeft]

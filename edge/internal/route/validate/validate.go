@@ -48,7 +48,7 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 		return route.Route{}, refusal
 	}
 	if strings.ContainsRune(request.Target, 0) {
-		return route.Route{}, badRequest("the request target contains a NUL")
+		return route.Route{}, badRequest("The request target contains a NUL byte.")
 	}
 	r := route.Parse(request.Target)
 	if request.HostFunction != "" {
@@ -70,7 +70,8 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 	if r.Family == route.Counter {
 		// A counter's path is /data/sets/{id}/{operation}, so a caller may have reached it with an ID that
 		// contains a slash. The text below duplicates data.IDRule, whose package does I/O.
-		refusal.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+		refusal.Detail += " An ID cannot contain a slash. It must consist of 1 to 200 letters, digits, dots, underscores " +
+			"and hyphens."
 	}
 	return r, refusal
 }
@@ -80,7 +81,7 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 func NotFound() Refusal {
 	return Refusal{
 		Status: 404, Type: "not-found", Title: "Not found",
-		Detail: "There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.",
+		Detail: "This path does not exist, or the caller may not access it. GET /status-functions lists the functions.",
 	}
 }
 
@@ -91,7 +92,7 @@ func badRequest(detail string) Refusal {
 func methodNotAllowed(method string, allowedMethods []string) Refusal {
 	return Refusal{
 		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allowedMethods,
-		Detail: method + " is not answered here; " + strings.Join(allowedMethods, ", ") + " is.",
+		Detail: "This route does not support " + method + ". Use " + strings.Join(allowedMethods, ", ") + ".",
 	}
 }
 
@@ -99,7 +100,8 @@ func checkSize(request Request, limits Limits) Refusal {
 	if limits.MaxURIBytes > 0 && len(request.Target) > limits.MaxURIBytes {
 		return Refusal{
 			Status: 414, Type: "uri-too-long", Title: "URI too long",
-			Detail: fmt.Sprintf("Path and query may have %d bytes together (EDGE_MAX_URI_BYTES).", limits.MaxURIBytes),
+			Detail: fmt.Sprintf(
+				"The path and query together exceed the limit of %d bytes (EDGE_MAX_URI_BYTES).", limits.MaxURIBytes),
 		}
 	}
 	fieldCount, headerBytes := 0, 0
@@ -112,7 +114,7 @@ func checkSize(request Request, limits Limits) Refusal {
 	if fieldCount > MaxHeaders || limits.MaxHeaderBytes > 0 && headerBytes > limits.MaxHeaderBytes {
 		return Refusal{
 			Status: 431, Type: "headers-too-large", Title: "Request header fields too large",
-			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).",
+			Detail: fmt.Sprintf("The request exceeds the limit of %d header lines or %d header bytes (EDGE_MAX_HEADER_BYTES).",
 				MaxHeaders, limits.MaxHeaderBytes),
 		}
 	}

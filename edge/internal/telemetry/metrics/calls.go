@@ -11,19 +11,20 @@ import (
 // fewer buckets than the request histogram.
 var (
 	callsDesc = prometheus.NewDesc("slimfaas_edge_calls_total",
-		"Calls of a function that have ended, by class of status (aborted: there was no whole answer) and kind: "+
-			"sync, async (tries), event.", []string{"function", "kind", "code"}, nil)
+		"Completed calls to a function. kind is sync, async (one per attempt) or event. code is the status class, or "+
+			"aborted if the response was incomplete.", []string{"function", "kind", "code"}, nil)
 	callSecondsDesc = prometheus.NewDesc("slimfaas_edge_call_seconds",
-		"How long they took; a sync call from its first byte to the last one of the answer, with the wait for a replica.",
+		"Duration of calls to a function, in seconds. For a sync call, from the first request byte to the last response "+
+			"byte, including any wait for a replica.",
 		[]string{"function", "kind"}, nil)
 
 	// These names and labels match SlimFaas for .NET. Its labels "controller" and "action" are omitted
 	// because they are always empty, which Prometheus treats as absent.
 	requestLabels = []string{"code", "method", "endpoint"}
 	requestsDesc  = prometheus.NewDesc("http_requests_received_total",
-		"Requests that were answered, by class of status (aborted: there was no whole answer).", requestLabels, nil)
+		"HTTP requests served by this edge, by status class (aborted if the response was incomplete).", requestLabels, nil)
 	requestSecondsDesc = prometheus.NewDesc("http_request_duration_seconds",
-		"How long they took, from the first byte to the last one of the answer.", requestLabels, nil)
+		"Duration of HTTP requests, in seconds, from the first request byte to the last response byte.", requestLabels, nil)
 )
 
 func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {

@@ -14,9 +14,10 @@ const healthTimeout = 250 * time.Millisecond
 
 var (
 	issueCountDesc = newDesc("slimfaas_edge_troubles",
-		"How many troubles of a kind the live page tells of. Every edge counts those of all edges.", "kind")
+		"Number of current problems shown on the dashboard, by kind. Every edge reports the count for the whole "+
+			"installation.", "kind")
 	issueDesc = newDesc("slimfaas_edge_trouble",
-		"1 while there is this trouble. The function is empty for troubles of jobs and of SlimFaas itself.",
+		"1 for each current problem. The function label is empty for problems with jobs or with SlimFaas itself.",
 		"kind", "function")
 )
 

@@ -45,36 +45,41 @@ type Collector struct {
 var _ prometheus.Collector = (*Collector)(nil)
 
 var (
-	inFlightDesc = newDesc("slimfaas_edge_in_flight", "Sync calls under way on this edge.", "function")
-	pendingDesc  = newDesc("slimfaas_edge_parked", "Requests that wait for a replica on this edge.", "function")
-	streamsDesc  = newDesc("slimfaas_edge_streams", "Sync calls whose answer has begun and is still open.",
+	inFlightDesc = newDesc("slimfaas_edge_in_flight", "Sync calls in flight on this edge.", "function")
+	pendingDesc  = newDesc("slimfaas_edge_parked", "Requests waiting for a replica on this edge.", "function")
+	streamsDesc  = newDesc("slimfaas_edge_streams", "Sync calls whose response has started and is still streaming.",
 		"function")
-	deliveriesDesc = newDesc("slimfaas_edge_deliveries", "Async tries and event calls under way on this edge.",
+	deliveriesDesc = newDesc("slimfaas_edge_deliveries", "Async attempts and event deliveries in flight on this edge.",
 		"function")
-	tableEpochDesc   = newDesc("slimfaas_edge_table_epoch", "Epoch of the newest record this edge has applied.")
-	functionsDesc    = newDesc("slimfaas_edge_functions", "Functions this edge knows.")
-	busConnectedDesc = newDesc("slimfaas_edge_bus_connected", "1 while this edge has a connection to the bus.")
-	queueSessionDesc = newDesc("slimfaas_edge_session", "This edge's session in the queue; 0 while it has none.")
-	attemptsHeldDesc = newDesc("slimfaas_edge_tries_held", "Async tries this edge holds.")
-	largeUploadsDesc = newDesc("slimfaas_edge_uploads", "Bodies over 1 MiB that this edge is taking.")
-	connsDesc        = newDesc("slimfaas_edge_connections",
-		"Connections open on the public listener, upgraded ones left out.")
+	tableEpochDesc = newDesc("slimfaas_edge_table_epoch",
+		"Epoch of the newest function table record that this edge has applied.")
+	functionsDesc    = newDesc("slimfaas_edge_functions", "Functions in this edge's function table.")
+	busConnectedDesc = newDesc("slimfaas_edge_bus_connected",
+		"1 if this edge is connected to the message bus, otherwise 0.")
+	queueSessionDesc = newDesc("slimfaas_edge_session", "ID of this edge's queue session, or 0 if it has none.")
+	attemptsHeldDesc = newDesc("slimfaas_edge_tries_held", "Async attempts currently assigned to this edge.")
+	largeUploadsDesc = newDesc("slimfaas_edge_uploads",
+		"Uploads of async call bodies over 1 MiB in progress on this edge.")
+	connsDesc = newDesc("slimfaas_edge_connections",
+		"Open connections on the public listener, excluding upgraded connections.")
 	rejectedConnsDesc = prometheus.NewDesc("slimfaas_edge_connections_turned_away_total",
-		"Connections of the public listener that were closed to keep EDGE_MAX_CONNECTIONS.", nil, nil)
+		"Connections on the public listener that were closed to stay within EDGE_MAX_CONNECTIONS.", nil, nil)
 	eventLoopCallsDesc = prometheus.NewDesc("slimfaas_edge_event_loop_calls_total",
-		"Sync calls that the event loop has made from beginning to end (EDGE_EVENT_LOOP).", nil, nil)
+		"Sync calls served entirely by the event loop (EDGE_EVENT_LOOP).", nil, nil)
 	shedRequestsDesc = prometheus.NewDesc("slimfaas_edge_overload_refused_total",
-		"Requests refused because this edge used too much of its processors (EDGE_RATE_LIMIT).", nil, nil)
+		"Requests rejected by CPU load shedding (EDGE_RATE_LIMIT).", nil, nil)
 	replicasAvoidedDesc = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total",
-		"How often a replica was passed over from then on, because connections to it, or calls of it in a row, failed.",
+		"Times a replica was ejected from load balancing after failed connections or consecutive failed calls.",
 		nil, nil)
 	delegatedEventsDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
-		"Shares of events offered to other edges, by outcome: helped, not_taken, silent.", []string{"outcome"}, nil)
+		"Parts of an event fan-out offered to other edges, by outcome: helped (the other edge delivered it), not_taken (it "+
+			"did not accept) or silent (it stopped reporting).", []string{"outcome"}, nil)
 	eventsDesc = prometheus.NewDesc("slimfaas_edge_events_total",
-		"Events published here, by outcome: delivered, failed (at one replica at least), unheard (no replica was ready).",
+		"Events published on this edge, by outcome: delivered, failed (on at least one replica) or unheard (no replica was "+
+			"ready).",
 		[]string{"outcome"}, nil)
 	busOverrunsDesc = prometheus.NewDesc("slimfaas_edge_bus_overruns_total",
-		"How often messages of the bus were dropped because they were taken too slowly.", nil, nil)
+		"Times that bus messages were dropped because this edge consumed them too slowly.", nil, nil)
 )
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {

@@ -19,8 +19,8 @@ type WakeHistogram struct{ *prometheus.HistogramVec }
 func NewWakeHistogram() *WakeHistogram {
 	return &WakeHistogram{prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "slimfaas_edge_wake_seconds",
-		Help: "Time that requests waited for a replica: wake, until the function was wanted; " +
-			"start, until a replica had an address; probe, until it could be used; all together.",
+		Help: "Time that requests waited for a replica, in seconds, by phase: wake (until scale-up was requested), start " +
+			"(until a replica had an address), probe (until it was ready) and all (the total).",
 		Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600, 1800, 3600},
 	}, []string{"phase"})}
 }

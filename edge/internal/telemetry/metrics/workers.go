@@ -6,6 +6,6 @@ import "github.com/prometheus/client_golang/prometheus"
 // WebSocket.
 func NewWorkersGauge(countConnected func() int) prometheus.Collector {
 	return prometheus.NewGaugeFunc(
-		prometheus.GaugeOpts{Name: "slimfaas_edge_workers", Help: "Connections of workers that this edge holds."},
+		prometheus.GaugeOpts{Name: "slimfaas_edge_workers", Help: "WebSocket workers connected to this edge."},
 		func() float64 { return float64(countConnected()) })
 }

@@ -29,7 +29,7 @@ func (l *AttemptLog) FindOnAllEdges(
 	attempts := l.Find(query).GetAttempts()
 	responses, err := askOtherEdges(ctx, wire.SubjectAttempts, query, gatherTimeout)
 	if err != nil {
-		return attempts, fmt.Errorf("asking other edges for attempts: %w", err)
+		return attempts, fmt.Errorf("querying other edges for attempts: %w", err)
 	}
 	for _, raw := range responses {
 		var resp wire.Attempts

@@ -65,7 +65,7 @@ func New(ctx context.Context, edgeName, version string, getenv func(string) stri
 	if err != nil { // res still has the attributes that could be read
 		log.Warn("ignoring invalid trace resource attributes", "OTEL_RESOURCE_ATTRIBUTES", err)
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces", "err", err) }))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces failed", "err", err) }))
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
 	return &Tracer{provider: provider, tracer: provider.Tracer(instrumentationScope)}
 }
@@ -154,7 +154,7 @@ func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	}
 	switch {
 	case aborted:
-		s.span.SetStatus(codes.Error, "broken off")
+		s.span.SetStatus(codes.Error, "aborted")
 	case status >= 500:
 		s.span.SetStatus(codes.Error, "")
 	}

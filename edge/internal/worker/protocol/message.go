@@ -48,10 +48,10 @@ type Message struct {
 func ParseMessage(text []byte) (Message, error) {
 	m := Message{Type: Unknown}
 	if !utf8.Valid(text) || !json.Valid(text) {
-		return m, errors.New("a text message is no JSON")
+		return m, errors.New("text message is not valid JSON")
 	}
 	if nestingDepth(text) > maxJSONDepth {
-		return m, errors.New("a text message is nested more than 32 levels deep")
+		return m, errors.New("text message is nested more than 32 levels deep")
 	}
 	if err := json.Unmarshal(text, &m); err != nil || len(m.CorrelationID) > maxCorrelationIDLength {
 		return Message{Type: Unknown}, nil // JSON of another shape is ignored

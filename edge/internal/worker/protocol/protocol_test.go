@@ -94,7 +94,7 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 func TestInvalidRegistrationIsRefusedWithReason(t *testing.T) {
 	for payload, want := range map[string]string{
 		``: RefusalNoName, `null`: RefusalNoName, `{"functionName":7}`: RefusalNoName,
-		`{"functionName":"a/b"}`: "may have letters",
+		`{"functionName":"a/b"}`: "at most 253 letters",
 		`{"functionName":"a","configuration":{"numberParallelRequest":0}}`:   "at least 1",
 		`{"functionName":"a","configuration":{"numberParallelRequest":"x"}}`: "cannot be a JSON string",
 	} {

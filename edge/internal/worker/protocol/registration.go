@@ -143,13 +143,13 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	case err != nil:
 		return nil, fmt.Errorf("Invalid register payload: %w.", err)
 	case !function.ValidName(r.Name):
-		return nil, errors.New("Invalid register payload: functionName may have letters, digits, '_', '.' and '-', " +
-			"begins and ends with a letter, digit or '_', and has at most 253 characters.")
+		return nil, errors.New("Invalid register payload: functionName must consist of at most 253 letters, digits, '_', " +
+			"'.' and '-', and must begin and end with a letter, digit or '_'.")
 	case min(c.NumberParallelRequest, c.NumberParallelRequestPerPod) < 1:
 		return nil, errors.New(
-			"Invalid register payload: numberParallelRequest and numberParallelRequestPerPod are at least 1.")
+			"Invalid register payload: numberParallelRequest and numberParallelRequestPerPod must be at least 1.")
 	case max(len(c.DependsOn), len(c.SubscribeEvents), len(c.PathsStartWithVisibility)) > maxListLength:
-		return nil, fmt.Errorf("Invalid register payload: a list has at most %d items.", maxListLength)
+		return nil, fmt.Errorf("Invalid register payload: a list must have at most %d items.", maxListLength)
 	}
 	r.buildSpec(c)
 	r.Fingerprint = computeFingerprint(r.Spec, c.Configuration)

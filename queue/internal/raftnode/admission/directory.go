@@ -47,7 +47,7 @@ func (d StartupFacts) InitialState() (State, error) {
 	identity := d.Identity
 	switch {
 	case identity != nil && identity.NodeName != d.NodeName:
-		return 0, fmt.Errorf("%s belongs to %q, this node is %q: give each node its own directory back: %w",
+		return 0, fmt.Errorf("%s belongs to %q, but this node is %q: give each node its own directory: %w",
 			d.Path, identity.NodeName, d.NodeName, ErrForeignDir)
 	case identity == nil && !d.HasLog:
 		return d.initialStateIfEmpty(), nil
@@ -61,7 +61,7 @@ func (d StartupFacts) InitialState() (State, error) {
 	case identity == nil:
 		return Unconfirmed, nil
 	case !d.HasLog && !identity.IsRefilling:
-		return 0, d.withRejoinAdvice(fmt.Errorf("the raft log is empty although %q has run in the directory: %w",
+		return 0, d.withRejoinAdvice(fmt.Errorf("the raft log is empty although %q has used the directory: %w",
 			identity.NodeName, ErrLostLog))
 	case identity.IsNewNode:
 		return NewlyAdded, nil
@@ -98,15 +98,15 @@ func (d StartupFacts) initialStateIfEmpty() State {
 func CheckIdentity(identity *Identity, logCopy *IdentityCopy) error {
 	switch {
 	case identity == nil && logCopy != nil && logCopy.Epoch > 1:
-		return fmt.Errorf("there is a raft log and no identity file: %w", ErrLostLog)
+		return fmt.Errorf("there is a raft log but no identity file: %w", ErrLostLog)
 	case identity == nil:
 		return nil
 	case logCopy == nil:
-		return fmt.Errorf("there is no raft log although %q has run in the directory: %w", identity.NodeName, ErrLostLog)
+		return fmt.Errorf("there is no raft log although %q has used the directory: %w", identity.NodeName, ErrLostLog)
 	case logCopy.DirectoryID != identity.DirectoryID:
-		return fmt.Errorf("the raft log is of another directory than the identity file: %w", ErrForeignDir)
+		return fmt.Errorf("the raft log and the identity file come from different directories: %w", ErrForeignDir)
 	case logCopy.Epoch != identity.Epoch && logCopy.Epoch != identity.Epoch+1:
-		return fmt.Errorf("the raft log is of start %d, the identity file of start %d: %w",
+		return fmt.Errorf("the raft log is from start %d, but the identity file is from start %d: %w",
 			logCopy.Epoch, identity.Epoch, ErrRolledBackDir)
 	}
 	return nil

@@ -183,7 +183,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 		}
 		// If most other voters belong to another cluster, this node has the wrong directory.
 		if 2*n.CountOtherVoters(func(peer *Peer) bool { return peer.InOtherCluster }) > len(n.OtherVoters()) {
-			return isNewlyForeign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w",
+			return isNewlyForeign, fmt.Errorf("%s belongs to cluster %s, but %s reports cluster %s: %w",
 				n.Dir, ownStatus.ClusterID, name, peerStatus.ClusterID, ErrForeignDir)
 		}
 		return isNewlyForeign, nil
@@ -195,7 +195,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 		(peerStatus.RequesterProgress.CommitIndex > n.ProgressAtStart.CommitIndex ||
 			peerStatus.RequesterProgress.Term > n.ProgressAtStart.Term) {
 		return false,
-			fmt.Errorf("%s ends at entry %d of term %d, and %s remembers that %q had come to entry %d and term %d: %w. %s",
+			fmt.Errorf("%s ends at entry %d of term %d, but %s recorded that %q had reached entry %d and term %d: %w. %s",
 				n.Dir, n.ProgressAtStart.CommitIndex, n.ProgressAtStart.Term, name, n.Name,
 				peerStatus.RequesterProgress.CommitIndex,
 				peerStatus.RequesterProgress.Term, ErrRolledBackDir, RejoinAdvice(peerStatus.ClusterID))
@@ -227,7 +227,7 @@ func (n *Node) HandleLeaderStatus(leader string, ownStatus, peerStatus Status) (
 	case n.State == AwaitingAdd && peerStatus.RequesterSuffrage == Voter:
 		return n.State, n.lostVoterError(peerStatus.ClusterID)
 	case n.State == Refilling && isOtherCluster:
-		return n.State, fmt.Errorf("%s was given up for cluster %s, and its leader %s says that it is cluster %s: %w. %s",
+		return n.State, fmt.Errorf("%s was reset to rejoin cluster %s, but the leader %s reports cluster %s: %w. %s",
 			n.Dir, ownStatus.ClusterID, leader, peerStatus.ClusterID, ErrForeignDir, RejoinAdvice(peerStatus.ClusterID))
 	case n.State == Refilling && peerStatus.ClusterID != "": // an empty ID means that the leader does not know it yet
 		if n.verifiedLeaders == nil {
@@ -237,7 +237,7 @@ func (n *Node) HandleLeaderStatus(leader string, ownStatus, peerStatus Status) (
 	case n.IsOnlyMember() && isOtherCluster && peerStatus.RequesterSuffrage != NotMember:
 		// This node lost its directory and bootstrapped a new cluster on the empty one.
 		return n.State,
-			fmt.Errorf("%s is of cluster %s, which has no other member, and %s says that %q is a member of cluster %s: %w. %s",
+			fmt.Errorf("%s belongs to the single-node cluster %s, but %s reports that %q is a member of cluster %s: %w. %s",
 				n.Dir, ownStatus.ClusterID, leader, n.Name, peerStatus.ClusterID, ErrForeignDir, RejoinAdvice(peerStatus.ClusterID))
 	}
 	return n.State, nil
@@ -323,14 +323,14 @@ func (n *Node) nextStateFromEmpty() (State, error) {
 	if !isKnownMember {
 		advice = joinAdvice(n.Name)
 	}
-	return Empty, fmt.Errorf("%s is empty, and the other nodes are a cluster already: %w. %s", n.Dir, ErrLostLog, advice)
+	return Empty, fmt.Errorf("%s is empty, but the other nodes already form a cluster: %w. %s", n.Dir, ErrLostLog, advice)
 }
 
 // lostVoterError returns the error for a node that waits to be added although a node of its name is already a
 // voter. Its empty directory replaces a lost one. If it joined as a new node, it would not know the earlier
 // voter's votes and acknowledgements, and could contradict them.
 func (n *Node) lostVoterError(cluster string) error {
-	return fmt.Errorf("%s is empty, and %q has a vote in the cluster: it is no new node, it has lost its data: %w. %s",
+	return fmt.Errorf("%s is empty, but %q is a voter in the cluster, so it has lost its data: %w. %s",
 		n.Dir, n.Name, ErrLostLog, RejoinAdvice(cluster))
 }
 
@@ -338,29 +338,28 @@ func (n *Node) lostVoterError(cluster string) error {
 // cluster ID, which operators know as the installation ID, or empty if it is not known.
 func RejoinAdvice(cluster string) string {
 	if cluster == "" {
-		cluster = "<installation id, as GET /cluster shows it>"
+		cluster = "<installation ID from GET /cluster>"
 	}
-	return "To give up what is in it and have this node filled by the others, run `queue rejoin " + cluster +
-		"` on it, or start it with an empty data directory and QUEUE_REJOIN set to that id (docs/operations/queue.md)"
+	return "To discard the directory's contents and copy the data from the other nodes, run `queue rejoin " + cluster +
+		"` on this node, or start it with an empty data directory and QUEUE_REJOIN set to that ID (docs/operations/queue.md)"
 }
 
 // joinAdvice returns the instructions for a node that the cluster does not know.
 func joinAdvice(name string) string {
-	return "The cluster has no member " + name +
-		": to add this node under a name that was never used, start it with QUEUE_JOIN=true " +
-		"and an empty data directory, and run `queue add` at a member (docs/operations/queue.md)"
+	return "The cluster has no member " + name + ": to add this node under a new name, start it with QUEUE_JOIN=true " +
+		"and an empty data directory, and run `queue add` on a member (docs/operations/queue.md)"
 }
 
 // Reasons for rejecting a Raft message.
 var (
 	// ErrNoVote means that the node's admission state does not let it vote.
 	ErrNoVote               = errors.New("this node has no vote yet")
-	ErrNotAcceptingEntries  = errors.New("this node's directory is empty and it takes nothing yet")
-	ErrWriteStalled         = errors.New("a write of this node hangs, it is mute")
+	ErrNotAcceptingEntries  = errors.New("this node's directory is empty and it does not accept entries yet")
+	ErrWriteStalled         = errors.New("this node is not responding because a disk write is stalled")
 	ErrDiskFull             = errors.New("this node's disk is full")
-	ErrSingleNodeCluster    = errors.New("this node has a cluster of its own, and no other member")
-	ErrOtherCluster         = errors.New("the other node is of another cluster")
-	ErrLeaderClusterUnknown = errors.New("the other node has not said yet which cluster it is of")
+	ErrSingleNodeCluster    = errors.New("this node is a separate single-node cluster")
+	ErrOtherCluster         = errors.New("the other node belongs to another cluster")
+	ErrLeaderClusterUnknown = errors.New("the other node has not reported its cluster ID yet")
 )
 
 // MessageType is the type of an incoming Raft message.

@@ -58,7 +58,7 @@ func (s State) rejectsEntries() bool { return s == Empty || s == AwaitingAdd }
 
 // Reasons why a node must stop. They are wrapped in errors that tell the operator what to do.
 var (
-	ErrForeignDir    = errors.New("the data directory is another node's")
+	ErrForeignDir    = errors.New("the data directory belongs to another node")
 	ErrLostLog       = errors.New("the data directory has lost its raft log")
 	ErrRolledBackDir = errors.New("the data directory is an older copy")
 )

@@ -157,7 +157,7 @@ func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
 	}
 	err := c.writeWithBallast(slotAppend, store)
 	if err != nil {
-		c.failNode(fmt.Errorf("writing the raft log, behind entries that were replaced: %w", err))
+		c.failNode(fmt.Errorf("writing the raft log after replacing entries: %w", err))
 	}
 	c.tailTruncated.Store(err != nil)
 	return err
@@ -172,7 +172,7 @@ func (c *ChecksummedLog) DeleteRange(first, last uint64) error {
 	if c.BeforeCompact != nil && first <= oldestIndex {
 		requestedLast := last
 		if last, err = c.BeforeCompact(requestedLast); err != nil {
-			return fmt.Errorf("before cutting the log up to %d: %w", requestedLast, err)
+			return fmt.Errorf("before truncating the log up to %d: %w", requestedLast, err)
 		}
 		if last < first {
 			return nil

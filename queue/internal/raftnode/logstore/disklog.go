@@ -120,7 +120,8 @@ func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 		}
 		if last != 0 {
 			return nil, fmt.Errorf(
-				"opening the raft log: %s has entries in segments up to %d; a log does not move back into raft.db", dir, last)
+				"opening the raft log: %s has entries in segments up to %d, which cannot be migrated back to raft.db; set "+
+					"QUEUE_LOG_STORE=segments", dir, last)
 		}
 		return d, nil
 	}

@@ -83,6 +83,7 @@ func (s *SnapshotStore) VerifyRecord() error {
 	case onDisk == nil:
 		return s.log.reportCorruption("the record of snapshot %s is missing", valid.Current.ID)
 	default:
-		return s.log.reportCorruption("the record of snapshot %s is not the one this log was cut by", onDisk.ID)
+		return s.log.reportCorruption(
+			"the record of snapshot %s does not match the one this log was truncated for", onDisk.ID)
 	}
 }

@@ -73,7 +73,7 @@ func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) 
 		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
 	}
 	if record.Version != snapshotRecordVersion {
-		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only",
+		return nil, fmt.Errorf("snapshot's record has version %d, but this program supports only %d",
 			record.Version, snapshotRecordVersion)
 	}
 	if crc32.Checksum(record.Meta, castagnoli) != record.Sum {

@@ -53,13 +53,13 @@ type Limits struct {
 func (l Limits) Validate() error {
 	if l.RejectCallsPercent > 0 && l.RejectCallsPercent < 1 ||
 		l.TransferLeadershipPercent > 0 && l.TransferLeadershipPercent < 1 {
-		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%: expected percent, 85 and not 0.85",
+		return fmt.Errorf("invalid disk thresholds %g%% and %g%%: expected percentages, such as 85 rather than 0.85",
 			l.RejectCallsPercent, l.TransferLeadershipPercent)
 	}
 	if l.RejectCallsPercent <= 0 || l.TransferLeadershipPercent < l.RejectCallsPercent ||
 		l.TransferLeadershipPercent >= 100 || l.BallastBytes < 0 {
-		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%, ballast of %d bytes: "+
-			"expected 0 < refuse ≤ hand over < 100, ballast ≥ 0",
+		return fmt.Errorf("invalid disk thresholds %g%% (refuse) and %g%% (handover), or ballast of %d bytes: expected 0 < "+
+			"refuse ≤ handover < 100 and ballast ≥ 0",
 			l.RejectCallsPercent, l.TransferLeadershipPercent, l.BallastBytes)
 	}
 	return nil

@@ -64,7 +64,7 @@ func ReadIdentity(dir string) (Identity, bool, error) {
 		return Identity{}, false, fmt.Errorf("decoding the identity file: %w", errors.Join(ErrInvalidIdentity, err))
 	}
 	if identity.Version != identityVersion {
-		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w",
+		return Identity{}, false, fmt.Errorf("identity file has version %d, but this program supports %d: %w",
 			identity.Version, identityVersion, ErrInvalidIdentity)
 	}
 	return identity, true, nil

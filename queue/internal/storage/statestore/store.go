@@ -32,14 +32,14 @@ var (
 	// ErrNotFound means that there is no payload with this sequence number.
 	ErrNotFound = errors.New("payload not found")
 	// ErrDamaged means that the file is corrupt. The node must stop, and its directory must be emptied.
-	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it join again")
+	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it rejoin")
 	// ErrLogGap means that the Raft log lacks entries that the state needs: either those that would bring an
 	// old or missing state file up to date, or those that hold payloads to which the file refers.
 	ErrLogGap = errors.New(
-		"state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
+		"state on disk is missing or older than the start of the log: empty this node's data directory and let it rejoin")
 	// ErrNewerVersion means that a newer release wrote the file.
 	ErrNewerVersion = errors.New(
-		"state on disk is of a version this program does not know: run the program that wrote it, or a newer one")
+		"state on disk has an unsupported version: run the release that wrote it, or a newer one")
 )
 
 const (
@@ -249,7 +249,7 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 			return err
 		}
 		if version > fileVersionWithKinds {
-			return fmt.Errorf("version %d, this program knows %d: %w", version, fileVersionWithKinds, ErrNewerVersion)
+			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithKinds, ErrNewerVersion)
 		}
 		outdated = version < fileVersionBase
 		index, err = getMeta(tx, keyApplied)
