@@ -30,9 +30,9 @@ func hiddenCommands() []*cobra.Command {
 			Hidden:  true,
 			Args:    cobra.ArbitraryArgs,
 			RunE: func(*cobra.Command, []string) error {
-				return errors.New("nothing has to be deployed: on this machine `slimfaas up` runs the application of a folder; " +
-					`on Kubernetes a Deployment with the annotation SlimFaas/Function: "true" is a function, ` +
-					`and in a compose file a service with that label`)
+				return errors.New("there is no deploy step: locally, `slimfaas up` runs the application in a directory; " +
+					`on Kubernetes, add the annotation SlimFaas/Function: "true" to a Deployment; ` +
+					`with Docker Compose, add it as a label to a service`)
 			},
 		},
 	}

@@ -64,7 +64,7 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 		for _, s := range stacks {
 			choices = append(choices, fmt.Sprintf("SLIMFAAS_URL=%s (%s)", s.Status.URL, s.Status.Name))
 		}
-		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(choices, " or "))
+		return nil, fmt.Errorf("several local stacks are running: select one with %s", strings.Join(choices, " or "))
 	}
 	for _, port := range connector.fallbackPorts {
 		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), apiKey, nil)
@@ -80,7 +80,8 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 		edge.Close()
 	}
 	return nil, errors.New(
-		"no SlimFaas runs on this machine: start one with `slimfaas up`, or name a namespace of Kubernetes with -n")
+		"SlimFaas is not running on this machine: start it with `slimfaas up`, " +
+			"or select another installation with -n NAMESPACE (Kubernetes) or SLIMFAAS_URL")
 }
 
 // localStacks returns the running stacks for the working directory.
@@ -111,7 +112,7 @@ func openTunnel(
 	}
 	if err != nil {
 		cancel()
-		return "", nil, nil, fmt.Errorf("-n needs kubectl: %w", err)
+		return "", nil, nil, fmt.Errorf("-n requires kubectl: %w", err)
 	}
 	outputDone := make(chan struct{})
 	stop = func() {
@@ -135,8 +136,9 @@ func openTunnel(
 	errorLines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
 	reason := errorLines[len(errorLines)-1] // earlier lines are about retries
 	if !beforeTimeout {
-		reason = "kubectl opened no tunnel within " + tunnelTimeout.String()
+		reason = "kubectl port-forward timed out after " + tunnelTimeout.String()
 	}
 	return "", nil, nil,
-		fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, reason)
+		fmt.Errorf("cannot reach SlimFaas in namespace %s (-n is the namespace in which SlimFaas is installed): %s",
+			namespace, reason)
 }

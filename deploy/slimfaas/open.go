@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// openCommand returns the command that opens the dashboard (the "live page") of the edge, SlimFaas's reverse
+// openCommand returns the command that opens the dashboard of the edge, SlimFaas's reverse
 // proxy, in a browser. It always prints the URL, because the browser may open on another screen, or not at
 // all. If the edge is in a Kubernetes namespace, it is reached through `kubectl port-forward`, and the
 // command then blocks until Ctrl-C to keep that tunnel open.
@@ -43,7 +43,7 @@ func (connector *edgeConnector) openCommand() *cobra.Command {
 			if connector.kubernetesNamespace == "" {
 				return nil
 			}
-			fmt.Fprintln(c.ErrOrStderr(), "The page is there until you press Ctrl-C.")
+			fmt.Fprintln(c.ErrOrStderr(), "Forwarding a port to the dashboard. Press Ctrl-C to stop.")
 			select {
 			case <-c.Context().Done():
 				return nil
@@ -51,7 +51,7 @@ func (connector *edgeConnector) openCommand() *cobra.Command {
 				if c.Context().Err() != nil { // Ctrl-C ends kubectl, too
 					return nil
 				}
-				return errors.New("kubectl has ended the connection; type the command again")
+				return errors.New("kubectl port-forward exited; run the command again")
 			}
 		},
 	}

@@ -27,7 +27,7 @@ Helm values before you deploy them. Use - to read standard input.
 The exit status is 0 if all files are valid, otherwise 2.`,
 		Example: `  slimfaas validate compose.yaml
   slimfaas validate k8s/*.yaml`,
-		Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
+		Args: cli.ArgsBetween(1, math.MaxInt, "specify the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
 			hasErrors := false
 			reports := make([]*check.Report, len(files))
@@ -48,7 +48,7 @@ The exit status is 0 if all files are valid, otherwise 2.`,
 				}
 			}
 			if hasErrors {
-				return program.UsageErrorf("something is wrong in these files")
+				return program.UsageErrorf("validation failed")
 			}
 			return nil
 		},

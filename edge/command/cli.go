@@ -31,6 +31,7 @@ func clientCommands() map[string]func(context.Context, []string, program.Termina
 			return runClient(ctx, append([]string{command.Name()}, args...), terminal)
 		}
 	}
+	commands["describe"] = commands["explain"]
 	return commands
 }
 

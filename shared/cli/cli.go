@@ -30,13 +30,17 @@ func New(name, short string, connect Connect) *cobra.Command {
 	root := AsParentCommand(&cobra.Command{Use: name, Short: short})
 	cs := commandSet{connect: connect}
 	root.AddCommand(
-		cs.listCommand(), cs.topCommand(), cs.explainCommand(), cs.wakeCommand(), cs.sleepCommand(), cs.scaleCommand(),
+		cs.listCommand(), cs.getCommand(), cs.functionsCommand(),
+		cs.topCommand(), cs.explainCommand(), cs.wakeCommand(), cs.sleepCommand(), cs.scaleCommand(),
 		cs.restartCommand(), cs.pauseCommand(), cs.resumeCommand(), cs.wakeAllCommand(),
 		cs.callCommand(), cs.publishCommand(),
-		cs.callsCommand(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsCommand(), cs.workersCommand(), cs.dataCommand(),
+		cs.callsNoun(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsNoun(), cs.workersCommand(), cs.dataCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
 		cs.logsCommand(), cs.clusterCommand(),
 	)
+	for _, noun := range root.Commands() {
+		addSynonyms(noun)
+	}
 	OrganizeHelp(root)
 	return root
 }
@@ -82,9 +86,9 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 		}); prefixMatch > 0 {
 			similar[0], similar[prefixMatch] = similar[prefixMatch], similar[0]
 		}
-		return program.UsageErrorf("there is no command %q; did you mean %s?", word, strings.Join(similar, " or "))
+		return program.UsageErrorf("unknown command %q; did you mean %s?", word, strings.Join(similar, " or "))
 	}
-	return program.UsageErrorf("there is no command %q; `%s --help` lists them", word, c.CommandPath())
+	return program.UsageErrorf("unknown command %q; run `%s --help` for a list", word, c.CommandPath())
 }
 
 // Run executes one command line. The returned error is a single line that starts with the command's name and
@@ -92,7 +96,7 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 func Run(ctx context.Context, root *cobra.Command, args []string, t program.Terminal) error {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return program.UsageErrorf("%w; `%s --help` shows what there is", err, c.CommandPath())
+		return program.UsageErrorf("%w; run `%s --help` for usage", err, c.CommandPath())
 	})
 	root.SetArgs(append([]string{}, normalizeLongFlags(root, args)...)) // with nil, cobra would use os.Args
 	root.SetIn(t.In)
@@ -130,16 +134,22 @@ func ArgsBetween(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArg
 		case len(args) < minArgs:
 			return program.UsageErrorf("%s", tooFewMessage)
 		case len(args) > maxArgs:
-			return program.UsageErrorf("%q is one word too many; `%s --help` shows what there is",
-				args[maxArgs], c.CommandPath())
+			return program.UsageErrorf("unexpected argument %q; run `%s --help` for usage", args[maxArgs], c.CommandPath())
 		}
 		return nil
 	}
 }
 
-// JSONFlag adds the --json flag to c and returns a pointer to its value.
+// JSONFlag adds the flags --json and --output (-o) to c, and returns a pointer to whether JSON was requested.
 func JSONFlag(c *cobra.Command) *bool {
-	return c.Flags().Bool("json", false, "print JSON, for scripts")
+	shorthand := "o"
+	if c.Flags().ShorthandLookup(shorthand) != nil {
+		shorthand = ""
+	}
+	if c.Flags().Lookup("output") == nil {
+		c.Flags().VarP(outputFlag{c}, "output", shorthand, "output format: json")
+	}
+	return c.Flags().Bool("json", false, "print JSON (same as --output json)")
 }
 
 // PrintJSON prints v, which may be a json.RawMessage, as indented JSON.

@@ -56,26 +56,26 @@ state, and the leading scaler, which sets replica counts.`,
 				} `json:"Edges"`
 			}
 			if err := json.Unmarshal(resp, &cluster); err != nil {
-				return fmt.Errorf("reading the cluster: %w", err)
+				return fmt.Errorf("decoding the cluster status: %w", err)
 			}
 			var nodes, edges []string
 			for _, member := range cluster.Queue.Members {
 				if !member.Voter {
-					member.Name += " (does not vote yet)"
+					member.Name += " (non-voter)"
 				}
 				nodes = append(nodes, member.Name)
 			}
 			for _, edge := range cluster.Edges {
 				edges = append(edges, edge.Name)
 			}
-			const noLeader = "NOBODY: `queue status` says more (docs/operations/queue.md)"
+			const noLeader = "none; run `queue status` on a queue node (docs/operations/queue.md)"
 			return PrintTable(c.OutOrStdout(), [][]string{
-				{"asked", e.url},
+				{"endpoint", e.url},
 				{"installation", cluster.Installation},
 				{"queue nodes", strings.Join(nodes, ", ")},
-				{"the queue's leader", cmp.Or(cluster.Queue.Leader, noLeader)},
-				{"the leading scaler", cmp.Or(cluster.Scaler.Leader, "NOBODY: no function goes to sleep")},
-				{"edges", cmp.Or(strings.Join(edges, ", "), "not known: the queue has no leader")},
+				{"queue leader", cmp.Or(cluster.Queue.Leader, noLeader)},
+				{"scaler leader", cmp.Or(cluster.Scaler.Leader, "none; functions do not scale to zero")},
+				{"edges", cmp.Or(strings.Join(edges, ", "), "unknown: the queue has no leader")},
 			})
 		})
 	}

@@ -62,7 +62,7 @@ func addDefaultScheme(address string) string {
 func NewEdge(address, key string, onClose func()) (*Edge, error) {
 	address = addDefaultScheme(address)
 	if u, err := url.Parse(address); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, fmt.Errorf("%q is no address of an edge: SLIMFAAS_URL is host:port or https://host", address)
+		return nil, fmt.Errorf("invalid address %q: set SLIMFAAS_URL to host:port or https://host", address)
 	}
 	return &Edge{
 		url: strings.TrimRight(address, "/"), apiKey: key, onClose: onClose,
@@ -90,7 +90,7 @@ func (e *Edge) send(
 ) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, e.url+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("making the request: %w", err)
+		return nil, fmt.Errorf("creating the request: %w", err)
 	}
 	for name, values := range header {
 		request.Header[name] = values
@@ -104,7 +104,7 @@ func (e *Edge) send(
 		if errors.As(err, &urlErr) {
 			err = urlErr.Err // the message below already has the address
 		}
-		return nil, fmt.Errorf("no edge answers at %s: %w", e.url, err)
+		return nil, fmt.Errorf("cannot connect to SlimFaas at %s: %w", e.url, err)
 	}
 	return resp, nil
 }
@@ -138,7 +138,7 @@ func checkResponse(resp *http.Response) error {
 	}
 	// If the body is not a problem details object, the status alone is reported.
 	_ = json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&problem)
-	message := "the answer is " + resp.Status
+	message := "the server responded with " + resp.Status
 	if text := cmp.Or(problem.Detail, problem.Title); text != "" {
 		message = fmt.Sprintf("%s (%d)", strings.Join(strings.Fields(text), " "), resp.StatusCode)
 	}
@@ -180,7 +180,7 @@ func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, 
 		return nil
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(output); err != nil {
-		return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
+		return fmt.Errorf("unexpected response from %s (is it a SlimFaas edge?): %w", e.url, err)
 	}
 	return nil
 }

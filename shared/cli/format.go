@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // formatLabeledCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
@@ -26,16 +28,15 @@ func pluralize[N ~int | ~uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// formatDuration rounds d to its largest one or two units, as in "3d" or "1h30m".
+// formatDuration rounds d to its largest one or two units, as in "3d", "1h30m" or "5m".
 func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%dd", d/(24*time.Hour))
 	case d >= time.Hour:
-		d = d.Round(time.Minute)
-		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+		return typed.FormatDuration(d.Round(time.Minute))
 	case d >= time.Second:
-		return d.Round(time.Second).String()
+		return typed.FormatDuration(d.Round(time.Second))
 	default:
 		return d.Round(time.Millisecond).String()
 	}

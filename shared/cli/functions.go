@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -61,7 +62,7 @@ func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
 	return root.Functions, e.DoJSON(ctx, http.MethodGet, "/", nil, &root)
 }
 
-const missingFunctionMessage = "name a function; `slimfaas ls` lists them"
+const missingFunctionMessage = "specify a function; `slimfaas ls` lists them"
 
 // hasFunction reports whether the edge has a function with the given name.
 func (e *Edge) hasFunction(ctx context.Context, name string) bool {
@@ -80,8 +81,8 @@ func (e *Edge) diagnoseFunctionNotFound(ctx context.Context, name string) error 
 // operatorOnlyError returns the error for a route that the edge hides from this caller because it is not an
 // operator.
 func (e *Edge) operatorOnlyError() error {
-	return fmt.Errorf("%s tells this to operators only: ask from inside the container, "+
-		"as in `docker exec NAME /edge ls`, or its port 5001", e.url)
+	return fmt.Errorf("%s makes this available to operators only: set SLIMFAAS_URL to the internal port (5001), "+
+		"or run the command in the edge's container, as in `docker exec NAME /edge ls`", e.url)
 }
 
 // completeFunctionNames provides shell completion for a function name.
@@ -102,7 +103,7 @@ func (cs commandSet) completeFunctionNames(
 
 func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "ls",
+		Use:   "ls [FUNCTION]",
 		Short: "List functions with their state, URL and problems",
 		Long: `List the functions with their state, ready and desired replicas, and URL. Problems follow the table,
 each with the command to run next.`,
@@ -110,45 +111,39 @@ each with the command to run next.`,
   slimfaas ls api      # one function
   slimfaas ls --watch  # print again after each change`,
 		Aliases: []string{"list", "status", "ps"},
-		Args:    ArgsBetween(0, 0, ""),
+		Args:    ArgsBetween(0, 1, ""), ValidArgsFunction: cs.completeFunctionNames,
 	}
 	asJSON := JSONFlag(c)
-	watch := c.Flags().BoolP("watch", "w", false, "list them again when something changes, until Ctrl-C")
-	c.RunE = func(c *cobra.Command, _ []string) error {
+	watch := c.Flags().BoolP("watch", "w", false, "print the list again after each change, until Ctrl-C")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		name, isJob, err := parseResource(args)
+		if err != nil {
+			return err
+		}
+		if isJob {
+			return program.UsageErrorf("use `slimfaas jobs %s` to list the runs of a job", name)
+		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if *watch {
-				return e.watchFunctions(ctx, c.OutOrStdout(), *asJSON)
+				return e.watchFunctions(ctx, c, name, *asJSON)
 			}
-			if *asJSON {
-				var root struct {
-					Functions json.RawMessage `json:"Functions"`
-				}
-				if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &root); err != nil {
-					return err
-				}
-				return PrintJSON(c.OutOrStdout(), root.Functions)
-			}
-			var current overview
-			if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &current); err != nil {
+			current, err := e.fetchOverview(ctx, name)
+			switch {
+			case err != nil:
 				return err
+			case name != "" && len(current.Functions) == 0:
+				return e.UnknownFunctionError(ctx, name)
+			case *asJSON:
+				entries := []json.RawMessage{}
+				for i := range current.Functions {
+					entries = append(entries, current.Functions[i].raw)
+				}
+				return PrintJSON(c.OutOrStdout(), entries)
 			}
-			return current.print(c.OutOrStdout())
+			return current.print(c.OutOrStdout(), c.Root().Name())
 		})
 	}
 	return c
-}
-
-func functionRows(functions []Function) [][]string {
-	rows := [][]string{{"FUNCTION", "STATE", "READY", "VISIBILITY", "WHY"}}
-	for _, f := range functions {
-		reason := f.Reason
-		if f.TroubleText != "" {
-			reason = strings.TrimSuffix(f.TroubleText, ".") + "; " + reason
-		}
-		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
-		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason})
-	}
-	return rows
 }
 
 // displayState returns the state shown to users. The API reports a paused function as Asleep or Draining.
@@ -162,33 +157,44 @@ func displayState(state string, paused bool) string {
 // watchInterval is how often `ls --watch` polls the edge.
 const watchInterval = 500 * time.Millisecond
 
-// watchFunctions prints the list of functions whenever it has changed, until ctx ends.
-func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) error {
-	lastPrinted := ""
+// watchFunctions prints the named function, or all if name is empty, after each change, until ctx ends.
+func (e *Edge) watchFunctions(ctx context.Context, c *cobra.Command, name string, asJSON bool) error {
+	out, lastState := c.OutOrStdout(), ""
+	render := func(w io.Writer, o *overview) error {
+		if !asJSON {
+			return o.print(w, c.Root().Name())
+		}
+		functions := []Function{}
+		for i := range o.Functions {
+			functions = append(functions, o.Functions[i].Function)
+		}
+		return PrintJSON(w, functions)
+	}
 	for {
-		var current overview
-		err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &current)
-		if ctx.Err() != nil {
+		current, err := e.fetchOverview(ctx, name)
+		switch {
+		case ctx.Err() != nil:
 			return nil
+		case err != nil:
+			return err
+		case name != "" && len(current.Functions) == 0 && lastState == "":
+			return e.UnknownFunctionError(ctx, name)
 		}
-		if err != nil {
+		// A countdown is not a change, so states are compared as of a time when all countdowns have ended.
+		withoutCountdowns := *current
+		withoutCountdowns.NowUnixMs = math.MaxInt64
+		var state strings.Builder
+		if err := render(&state, &withoutCountdowns); err != nil {
 			return err
 		}
-		var text strings.Builder
-		if asJSON {
-			err = PrintJSON(&text, current.Functions)
-		} else {
-			err = current.print(&text)
-		}
-		if err != nil {
-			return err
-		}
-		if rendered := text.String(); rendered != lastPrinted {
-			if lastPrinted != "" {
+		if state.String() != lastState {
+			if lastState != "" {
 				fmt.Fprintln(out)
 			}
-			fmt.Fprint(out, rendered)
-			lastPrinted = rendered
+			if err := render(out, current); err != nil {
+				return err
+			}
+			lastState = state.String()
 		}
 		if !notify.Sleep(ctx, watchInterval) {
 			return nil
@@ -205,20 +211,22 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
-	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
+	wait := c.Flags().Duration("wait", 0, "wait up to this long for a ready replica (at most 1m)")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 || *wait > maxLongPoll {
-			return program.UsageErrorf("--wait is at most %s", formatDuration(maxLongPoll))
+			return program.UsageErrorf("--wait must be at most %s", formatDuration(maxLongPoll))
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			path := "/wake-function/" + url.PathEscape(args[0])
-			message := withProgramName(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
+			message := withProgramName(c.Root(), " is waking up; `slimfaas ls` shows when it is ready")
 			if *wait > 0 {
 				path, message = path+"?wait="+wait.String(), " is ready"
 			}
 			ctx, cancel := context.WithTimeout(ctx, *wait+requestTimeout)
 			defer cancel()
+			indicator := startProgress(c, "Waking "+args[0])
 			err := e.doJSONNoTimeout(ctx, http.MethodPost, path, nil, nil)
+			indicator.Stop()
 			if isNotFound(err) {
 				return e.diagnoseFunctionNotFound(ctx, args[0])
 			}
@@ -240,15 +248,15 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(2, 2, "specify a function and a replica count, as in `slimfaas scale api 3`"),
 	}
-	duration := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
+	duration := c.Flags().Duration("for", time.Minute, "how long the replica count applies")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		replicas, err := strconv.ParseUint(args[1], 10, 31)
 		if err != nil {
-			return program.UsageErrorf("%q is no number of replicas", args[1])
+			return program.UsageErrorf("invalid replica count %q: expected a whole number, 0 or more", args[1])
 		}
 		if *duration < time.Second {
-			return program.UsageErrorf("--for %s is less than a second", *duration)
+			return program.UsageErrorf("--for must be at least 1s")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
@@ -262,7 +270,7 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n",
+			fmt.Fprintf(c.OutOrStdout(), "%s is scaled to %s for %s\n",
 				args[0], pluralize(replicas, "replica"), formatDuration(*duration))
 			var state sleepState
 			err = json.Unmarshal(resp, &state)

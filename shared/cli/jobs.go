@@ -34,13 +34,13 @@ func (cs commandSet) runCommand() *cobra.Command {
 		Long:  `Start a run of a job and print its ID. Put arguments that begin with a dash after "--".`,
 		Example: `  slimfaas run report 2026 --logs
   slimfaas run report -- --verbose 2026`,
-		Args:              ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"),
+		Args:              ArgsBetween(1, 1<<20, "specify a job; `slimfaas jobs` lists them"),
 		ValidArgsFunction: cs.completeJobNames,
 	}
 	wait := c.Flags().Bool("wait", false,
-		"wait for the end, and print what the job printed; a failed run ends with status 1")
-	logs := c.Flags().Bool("logs", false, "print what the job prints while it runs, and wait for its end as --wait does")
-	environment := c.Flags().StringArrayP("env", "e", nil, "a variable for this run, as in NAME=value")
+		"wait for the run to finish and print its output; exit with 1 if it fails")
+	logs := c.Flags().Bool("logs", false, "like --wait, but stream the output while the job runs")
+	environment := c.Flags().StringArrayP("env", "e", nil, "environment variable for this run, as NAME=value")
 	asJSON := JSONFlag(c)
 	c.MarkFlagsMutuallyExclusive("logs", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -55,7 +55,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 		for _, line := range *environment {
 			name, value, ok := strings.Cut(line, "=")
 			if !ok || name == "" {
-				return program.UsageErrorf("--env %q is no variable; write NAME=value", line)
+				return program.UsageErrorf("invalid --env %q: expected NAME=value", line)
 			}
 			body.Environments = append(body.Environments, variable{name, value})
 		}
@@ -66,8 +66,8 @@ func (cs commandSet) runCommand() *cobra.Command {
 			err := e.DoJSON(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
 				if c.ArgsLenAtDash() == 0 { // probably meant a local command, as in `slimfaas run -- npm start`
-					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; "+
-						"to run the application of this folder, type `slimfaas up -- %s`",
+					return fmt.Errorf("job %q not found; `slimfaas run` starts jobs; "+
+						"to run the application in this directory, use `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
 				}
 				return e.unknownJobError(ctx, args[0])
@@ -110,9 +110,9 @@ func (r *jobRun) resultError() error {
 	if r.State == "Succeeded" {
 		return nil
 	}
-	text := "the run " + r.ID + " has " + strings.ToLower(r.State)
+	text := "run " + r.ID + " " + strings.ToLower(r.State)
 	if r.State == "Cancelled" {
-		text = "the run " + r.ID + " was cancelled"
+		text = "run " + r.ID + " was cancelled"
 	}
 	if r.ExitCode != nil {
 		text += " with exit code " + strconv.Itoa(*r.ExitCode)
@@ -161,8 +161,10 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, toRows := "/jobs/status", jobRows
+		emptyMessage := "No jobs found. See docs/guides/jobs.md for how to define one."
 		if len(args) == 1 {
 			path, toRows = "/job/"+url.PathEscape(args[0]), runRows
+			emptyMessage = "No runs found. Start one with `slimfaas run " + args[0] + "`."
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
@@ -181,7 +183,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 			}
 			if len(table) == 1 {
 				fmt.Fprintln(c.OutOrStdout(),
-					withProgramName(c.Root(), "There are none yet. docs/guides/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
+					withProgramName(c.Root(), emptyMessage))
 				return nil
 			}
 			return PrintTable(c.OutOrStdout(), table)
@@ -213,19 +215,19 @@ func printJobExplanation(out io.Writer, resp []byte) error {
 	}
 	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
 	rows := [][]string{
-		{"  runs", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
-		{"  at once", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
+		{"  Runs:", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
+		{"  Parallelism:", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
 	}
 	for _, function := range result.AwaitedFunctions {
-		rows = append(rows, []string{"  waits for", function})
+		rows = append(rows, []string{"  Waiting for:", function})
 	}
 	for _, run := range result.Runs {
 		if run.WaitReason != "" {
-			rows = append(rows, []string{"  " + strings.ToLower(run.State), run.ID + ": " + run.WaitReason})
+			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.WaitReason})
 		}
 	}
 	for _, problem := range result.Problems {
-		rows = append(rows, []string{"  PROBLEM", problem})
+		rows = append(rows, []string{"  Error:", problem})
 	}
 	return PrintTable(out, rows)
 }

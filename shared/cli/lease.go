@@ -237,7 +237,7 @@ func (l *lease) sendRequest(
 		return "", "", err
 	}
 	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusNotModified {
-		return "", "", &responseError{status: response.StatusCode, message: "the answer is " + response.Status}
+		return "", "", &responseError{status: response.StatusCode, message: "unexpected status " + response.Status}
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, 1<<10))
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // liveIdleTimeout is how long the /live stream may be silent. A healthy edge sends a message every second.
 const liveIdleTimeout = 3 * time.Second
 
-var errStreamIdle = errors.New("the edge is silent")
+var errStreamIdle = errors.New("the edge stopped sending updates")
 
 // liveState is the state of the functions and health issues, accumulated from /live, the server-sent event
 // stream that feeds the dashboard. Each message of the stream is decoded into a liveState too, and holds only
@@ -89,7 +89,8 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 	}
 	defer resp.Body.Close()
 	if err := checkResponse(resp); isNotFound(err) {
-		return fmt.Errorf("%w; with EDGE_FRONT=false it tells nobody. `slimfaas ls --watch` works", e.operatorOnlyError())
+		return fmt.Errorf("%w; it is also disabled by EDGE_FRONT=false. Try `slimfaas ls --watch`",
+			e.operatorOnlyError())
 	} else if err != nil {
 		return err
 	}
@@ -108,12 +109,12 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 		}
 		var update liveState
 		if err := json.Unmarshal(data, &update); err != nil {
-			return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
+			return fmt.Errorf("unexpected response from %s (is it a SlimFaas edge?): %w", e.url, err)
 		}
 		state = state.apply(update)
 		if state.System != nil && state.System.QueueIssuesLoaded && !onUpdate(state) {
 			return nil
 		}
 	}
-	return fmt.Errorf("the stream of %s has ended: %w", e.url, cmp.Or(lines.Err(), io.EOF))
+	return fmt.Errorf("lost the connection to %s: %w", e.url, cmp.Or(lines.Err(), io.EOF))
 }

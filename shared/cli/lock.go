@@ -43,7 +43,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		Args: func(c *cobra.Command, args []string) error {
 			switch {
 			case c.ArgsLenAtDash() != 1 || len(args) < 2:
-				return program.UsageErrorf("name a lock, then -- and a command, as in `slimfaas lock migration -- ./migrate.sh`")
+				return program.UsageErrorf("specify a lock and a command, as in `slimfaas lock migration -- ./migrate.sh`")
 			case !data.ValidID(args[0]):
 				return program.UsageErrorf("%q is not a valid name: use 1 to %d letters, digits, dots, _ and -",
 					args[0], data.MaxIDLength)
@@ -52,9 +52,9 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		},
 	}
 	var scope dataScope
-	c.Flags().StringVar(&scope.namespace, "of", "", "the namespace of the functions whose private data is meant")
+	c.Flags().StringVar(&scope.namespace, "of", "", "use the private data of this function namespace")
 	ttl := c.Flags().Duration("ttl", 30*time.Second, "how long the lock lasts without renewal")
-	wait := c.Flags().Duration("wait", 0, "give up if the lock is taken for this long; without: wait indefinitely")
+	wait := c.Flags().Duration("wait", 0, "give up after waiting this long for the lock; waits forever if not set")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *ttl < time.Second || *wait < 0 {
 			return program.UsageErrorf("--ttl must be at least 1s, and --wait must not be negative")
@@ -133,7 +133,7 @@ func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, arg
 	case renewalErr != nil && (mustStopCommand || errors.Is(renewalErr, errLockLost)):
 		return fmt.Errorf("lost the lock while %s ran: %w", argv[0], renewalErr)
 	case status != 0:
-		return exitError{fmt.Errorf("%s ended with %v", argv[0], command.ProcessState), status}
+		return exitError{fmt.Errorf("%s failed: %v", argv[0], command.ProcessState), status}
 	}
 	return nil
 }

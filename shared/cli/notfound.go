@@ -12,12 +12,12 @@ import (
 // proxy, for which e is an HTTP client) which functions this caller may see, and suggests the most similar
 // name.
 func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
-	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them",
+	return fmt.Errorf("function %q not found%s; `slimfaas ls` lists the functions",
 		name, didYouMean(name, e.functionNames(ctx)))
 }
 
 func (e *Edge) unknownJobError(ctx context.Context, name string) error {
-	return fmt.Errorf("there is no job %q here%s; `slimfaas jobs` lists them", name, didYouMean(name, e.jobNames(ctx)))
+	return fmt.Errorf("job %q not found%s; `slimfaas jobs` lists the jobs", name, didYouMean(name, e.jobNames(ctx)))
 }
 
 // functionNames returns the names of the functions that this caller may see. It ignores errors, because the

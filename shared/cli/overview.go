@@ -1,15 +1,29 @@
 package cli
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
 // overviewPath is the URL path that lists the functions together with the current health issues, which the
 // API calls troubles. The issues are omitted by older edges and for callers that are not operators.
 const overviewPath = "/?troubles"
+
+// deadLettersIssueKind is the Trouble of a function whose worst problem is that it has dead letters.
+const deadLettersIssueKind = "dead-letters"
 
 // healthIssue is a problem that the edge has detected, described for users.
 type healthIssue struct {
@@ -18,25 +32,158 @@ type healthIssue struct {
 	Text     string `json:"Text"`
 	Cause    string `json:"Why"`
 	Remedy   string `json:"Do"`
+
+	// Function and Job are empty if the issue is not about a single function or job.
+	Function string `json:"Function,omitempty"`
+	Job      string `json:"Job,omitempty"`
 }
 
 // overview is the response to a GET of overviewPath.
 type overview struct {
-	Functions []Function    `json:"Functions"`
-	Issues    []healthIssue `json:"Troubles"`
+	Version   string           `json:"Version"` // empty for external callers
+	NowUnixMs int64            `json:"Now"`
+	Functions []listedFunction `json:"Functions"`
+	Issues    []healthIssue    `json:"Troubles"`
+
+	edgeURL string
 }
 
-// print writes the table of functions and then the health issues. The issues come last so that a long table
-// does not scroll them off the screen.
-func (o *overview) print(out io.Writer) error {
+// listedFunction is a Function with the details that only operators get.
+type listedFunction struct {
+	Function
+	// Address is where users reach the function. Each field is empty if the edge does not know it.
+	Address struct {
+		Port int    `json:"Port"`
+		Host string `json:"Host"`
+		TLS  bool   `json:"TLS"`
+	} `json:"Address"`
+	SleepsAtUnixMs int64  `json:"SleepsAt"`
+	DeadLetters    uint64 `json:"DeadLetters"`
+	Warning        string `json:"Warning"` // the first warning about its annotations
+
+	raw json.RawMessage // the entry as the edge sent it
+}
+
+// UnmarshalJSON decodes an entry, and keeps its text for --json.
+func (f *listedFunction) UnmarshalJSON(text []byte) error {
+	type fields listedFunction // has no UnmarshalJSON
+	f.raw = slices.Clone(text)
+	return json.Unmarshal(text, (*fields)(f)) //nolint:wrapcheck // the caller names the response
+}
+
+// fetchOverview returns the overview of the named function, or of all functions if name is empty. Its list of
+// functions is empty if there is no such function.
+func (e *Edge) fetchOverview(ctx context.Context, name string) (*overview, error) {
+	o := &overview{edgeURL: e.url}
+	err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, o)
+	if name != "" {
+		o.Functions = slices.DeleteFunc(o.Functions, func(f listedFunction) bool { return f.Name != name })
+		o.Issues = slices.DeleteFunc(o.Issues, func(issue healthIssue) bool {
+			return cmp.Or(issue.Function, issue.Job, name) != name
+		})
+	}
+	return o, err
+}
+
+// functionURL returns the URL of f, or only its path if the public address is unknown. It never uses the
+// internal port, where a function's scripts would run in a browser with the permissions of an operator.
+func (o *overview) functionURL(f *listedFunction) string {
+	path := "/function/" + f.Name + "/"
+	edge, err := url.Parse(o.edgeURL)
+	if err != nil {
+		return path
+	}
+	scheme, port := "http://", strconv.Itoa(f.Address.Port)
+	if f.Address.TLS {
+		scheme = "https://"
+	}
+	isLocalName := strings.HasSuffix(f.Address.Host, ".localhost")
+	isLocalEdge := edge.Hostname() == "localhost" || net.ParseIP(edge.Hostname()).IsLoopback()
+	switch {
+	case f.Address.Host != "" && f.Address.Port > 0 && (!isLocalName || isLocalEdge):
+		return scheme + net.JoinHostPort(f.Address.Host, port) + "/"
+	case f.Address.Host != "" && !isLocalName:
+		return scheme + f.Address.Host + "/"
+	case f.Address.Port > 0:
+		return scheme + net.JoinHostPort(edge.Hostname(), port) + path
+	case o.Version == "": // the caller is external, so it has reached the public port
+		return o.edgeURL + path
+	}
+	return path
+}
+
+// formatSleepsIn returns a text such as "sleeps in 53s", or "" if sleepsAt is not after now.
+func formatSleepsIn(sleepsAtUnixMs, nowUnixMs int64) string {
+	if sleepsAtUnixMs <= nowUnixMs {
+		return ""
+	}
+	return "sleeps in " + formatDuration(max(time.Second, time.Duration(sleepsAtUnixMs-nowUnixMs)*time.Millisecond))
+}
+
+// functionRows returns the table of functions, starting with a header.
+func (o *overview) functionRows() [][]string {
+	// maxProblemWidth keeps the URLs in sight. The full text is in the issues below the table and in `explain`.
+	const maxProblemWidth = 64
+	rows := [][]string{{"FUNCTION", "STATE", "READY", "VISIBILITY", "WHY", "URL"}}
+	for i := range o.Functions {
+		f := &o.Functions[i]
+		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
+		if f.TroubleText != "" {
+			reason = strings.TrimSuffix(strings.TrimPrefix(f.TroubleText, f.Name+" "), ".") + "; " + reason
+		}
+		if f.needsExplanation() {
+			reason = truncate(reason, maxProblemWidth)
+		}
+		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
+		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, o.functionURL(f)})
+	}
+	return rows
+}
+
+// needsExplanation reports whether `explain` would tell the user more about a possible problem of f.
+func (f *listedFunction) needsExplanation() bool {
+	return f.Trouble != "" && f.Trouble != deadLettersIssueKind ||
+		f.Reason != "" && slices.Contains([]string{"Starting", "Crashing", "Broken"}, f.State)
+}
+
+// print writes the table of functions and then the problems, each with the command to run next. The problems
+// come last so that a long table does not scroll them off the screen. programName is "slimfaas" or "edge".
+func (o *overview) print(out io.Writer, programName string) error {
 	if len(o.Functions) == 0 {
-		fmt.Fprintln(out, `There is no function yet. The annotation SlimFaas/Function: "true" makes one.`)
-	} else if err := PrintTable(out, functionRows(o.Functions)); err != nil {
+		fmt.Fprintln(out, "No functions found. Run `slimfaas up` in an application's directory, "+
+			`or add the annotation SlimFaas/Function: "true" to a workload.`)
+	} else if err := PrintTable(out, o.functionRows()); err != nil {
 		return err
 	}
 	for _, issue := range o.Issues {
 		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",
 			printable.Escape(issue.Text), printable.Escape(issue.Cause), printable.Escape(issue.Remedy))
+	}
+	const maxHints = 5
+	var hints []string
+	for i := range o.Functions {
+		f := &o.Functions[i]
+		hint := ""
+		switch {
+		case slices.ContainsFunc(o.Issues, func(issue healthIssue) bool { return issue.Function == f.Name }) &&
+			f.Warning == "" && f.Trouble != deadLettersIssueKind:
+			continue // the issue has a remedy
+		case f.needsExplanation():
+			hint = f.Name + " is not ready: " + function.DisplayReason(f.Reason)
+			if f.TroubleText != "" {
+				hint = f.TroubleText
+			}
+		case f.Warning != "":
+			hint = f.Name + " has a warning: " + f.Warning
+		default:
+			continue
+		}
+		hints = append(hints, fmt.Sprintf("\n%s\n  Run `%s explain %s` for details.\n",
+			printable.Escape(hint), programName, printable.Escape(f.Name)))
+	}
+	fmt.Fprint(out, strings.Join(hints[:min(len(hints), maxHints)], ""))
+	if len(hints) > maxHints {
+		fmt.Fprintf(out, "\n%d more not shown. Run `%s explain NAME` for any function.\n", len(hints)-maxHints, programName)
 	}
 	return nil
 }

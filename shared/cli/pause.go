@@ -40,10 +40,10 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait,
-		"how long to wait until its replicas have stopped; 0 does not wait")
+		"how long to wait for the replicas to stop; 0 returns at once")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 {
-			return program.UsageErrorf("--wait %s is negative", *wait)
+			return program.UsageErrorf("--wait must not be negative")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
@@ -55,7 +55,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 				err = e.waitUntilReplicasStopped(ctx, c, name, *wait)
 			}
 			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), withProgramName(c.Root(), "%s is paused; `slimfaas resume %[1]s` ends that\n"), name)
+				fmt.Fprintf(c.OutOrStdout(), "%s is paused; run `%s resume %[1]s` to resume it\n", name, c.Root().Name())
 			}
 			return err
 		})
@@ -74,7 +74,7 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0])
 				if err == nil {
-					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; calls wake it again")
+					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; the next call wakes it")
 				}
 				return err
 			})
@@ -107,7 +107,7 @@ func (e *Edge) waitUntilReplicasStopped(
 		switch {
 		case err != nil: // keep polling: the scaler (which serves the explanation) may be failing over
 		case state.Pause == nil:
-			return fmt.Errorf("somebody resumed %s before its replicas had stopped", name)
+			return fmt.Errorf("%s was resumed before its replicas had stopped", name)
 		case state.Pause.ReplicasStopped:
 			return nil
 		default:
@@ -118,7 +118,7 @@ func (e *Edge) waitUntilReplicasStopped(
 			}
 		}
 		if !notify.Sleep(ctx, explainPollInterval) {
-			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w",
+			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; see `slimfaas explain %[1]s`: %w",
 				name, ctx.Err())
 		}
 	}

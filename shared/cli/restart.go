@@ -43,7 +43,7 @@ its replacement. The command returns when no old replica receives calls any more
 			case err != nil:
 				return err
 			case !state.Restarting && state.Replicas.Desired == 0:
-				fmt.Fprintln(c.OutOrStdout(), name+" sleeps; its next call starts a new replica")
+				fmt.Fprintln(c.OutOrStdout(), name+" is asleep; the next call starts a new replica")
 				return nil
 			}
 			lastReported := ""
@@ -51,15 +51,15 @@ its replacement. The command returns when no old replica receives calls any more
 				// WaitingFor lists calls that are still running in entries such as "1 open on fib-0 at
 				// edge-0".
 				if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
-					fmt.Fprintln(c.ErrOrStderr(), "waits for calls that run: "+text)
+					fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+text)
 					lastReported = text
 				}
 				if !notify.Sleep(ctx, restartPollInterval) {
-					return fmt.Errorf("the restart of %s goes on: %w", name, ctx.Err())
+					return fmt.Errorf("the restart of %s continues in the background: %w", name, ctx.Err())
 				}
 				state.Restarting, state.WaitingFor = false, nil
 				if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
-					return fmt.Errorf("the restart of %s has begun, and whether it has ended is not known: %w", name, err)
+					return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
 				}
 			}
 			fmt.Fprintln(c.OutOrStdout(), name+" is restarted")

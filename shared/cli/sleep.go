@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
@@ -98,7 +99,7 @@ func (s *sleepState) isOutcomeFinal() bool {
 
 // awakeReason describes what keeps the function awake.
 func (s *sleepState) awakeReason() string {
-	cause := printable.Escape(strings.TrimPrefix(s.Reason, zeroRequestedReasonPrefix+", but "))
+	cause := printable.Escape(function.DisplayReason(strings.TrimPrefix(s.Reason, zeroRequestedReasonPrefix+", but ")))
 	activity := &s.Activity
 	var openWork []string
 	for _, kind := range []struct {
@@ -108,8 +109,8 @@ func (s *sleepState) awakeReason() string {
 		{activity.InFlightSyncCalls - activity.OpenStreams, "open call", "open calls"},
 		{activity.OpenStreams, "open stream or WebSocket", "open streams or WebSockets"},
 		{activity.AwaitingReplica, "call waiting for a replica", "calls waiting for a replica"},
-		{activity.QueuedAsync + activity.RunningAsync + activity.AwaitingCallback, "unfinished async call",
-			"unfinished async calls"},
+		{activity.QueuedAsync + activity.RunningAsync + activity.AwaitingCallback, "pending async call",
+			"pending async calls"},
 	} {
 		switch {
 		case kind.count == 1:
@@ -132,13 +133,13 @@ func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) 
 	case s.staysAwake():
 		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
 		if !s.isOutcomeFinal() && remaining >= time.Second {
-			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n",
+			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle timeout.\n",
 				formatDuration(remaining))
 		}
 	case len(s.WaitingFor) > 0:
 		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.WaitingFor, ", ")))
 	case s.Activity.NextAttemptInMs != nil:
-		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n",
+		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a pending async call\n",
 			name, formatDuration(time.Duration(*s.Activity.NextAttemptInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
@@ -33,7 +33,7 @@ func (frame topFrame) render(width, height int) []styledLine {
 	visibleFunctions := frame.sortedFunctions()[:max(0, min(len(frame.Functions), height-len(lines)-reservedLines))]
 	lines = append(lines, frame.renderTable(visibleFunctions, width)...)
 	if frame.edgeURL != "" {
-		footer := fmt.Sprintf("q ends   %d of %s   %s",
+		footer := fmt.Sprintf("q: quit   %d of %s   %s",
 			len(visibleFunctions), pluralize(len(frame.Functions), "function"), frame.edgeURL)
 		lines = append(lines, styledLine{footer, faint})
 	}
@@ -57,15 +57,15 @@ func (frame topFrame) summaryLines() []styledLine {
 	switch {
 	case frame.connErr != nil:
 		return []styledLine{
-			{"No word from the edge.", red}, {text: "What you see is old. The table goes on when the edge is back."},
+			{"Disconnected from the edge.", red}, {text: "The table is out of date. Reconnecting…"},
 			{frame.connErr.Error(), faint},
 		}
 	case frame.Issues == nil:
-		return []styledLine{{"This edge is of an older release, and does not say whether all is well.", bold}, totals}
+		return []styledLine{{"This edge runs an older version that does not report problems.", bold}, totals}
 	case len(frame.Issues) == 0 && len(frame.Functions) == 0:
-		return []styledLine{{"There is no function yet.", green}}
+		return []styledLine{{"No functions found.", green}}
 	case len(frame.Issues) == 0:
-		return []styledLine{{"All is well.", green}, totals}
+		return []styledLine{{"No problems detected.", green}, totals}
 	}
 	var lines []styledLine
 	for i, issue := range frame.Issues {
@@ -95,11 +95,7 @@ func (frame topFrame) sortedFunctions() []liveFunction {
 func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
 	for _, f := range visibleFunctions {
-		reason := strings.TrimPrefix(f.Reason, "it sleeps: ")
-		if f.SleepsAtUnixMs > frame.NowUnixMs {
-			reason = "sleeps in " +
-				formatDuration(max(time.Second, time.Duration(f.SleepsAtUnixMs-frame.NowUnixMs)*time.Millisecond))
-		}
+		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), function.DisplayReason(f.Reason))
 		rows = append(rows, []string{
 			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),

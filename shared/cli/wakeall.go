@@ -37,7 +37,7 @@ components have been stopped at the same time, as by an uninstall.`,
 	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *timeout < time.Second {
-			return program.UsageErrorf("--timeout %s is less than a second", *timeout)
+			return program.UsageErrorf("--timeout must be at least 1s")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			method, body := http.MethodPut, any(map[string]any{"TimeoutSeconds": int64(*timeout / time.Second)})
@@ -69,7 +69,7 @@ components have been stopped at the same time, as by an uninstall.`,
 // operatorOnlyOrOutdatedError returns the error for a 404 from an operator-only route that earlier releases
 // do not have. Either cause is possible, so the message names both.
 func (e *Edge) operatorOnlyOrOutdatedError() error {
-	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.operatorOnlyError())
+	return fmt.Errorf("%w. If you are an operator, the edge runs an older version: upgrade it", e.operatorOnlyError())
 }
 
 // WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the

@@ -49,7 +49,7 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), registrations)
 			case len(registrations) == 0:
-				fmt.Fprintln(c.OutOrStdout(), "No worker has registered a name.")
+				fmt.Fprintln(c.OutOrStdout(), "No workers found.")
 				return nil
 			}
 			rows := [][]string{{"NAME", "HOLDER", "WORKERS", "STORED CALLS"}}
@@ -78,7 +78,7 @@ func (cs commandSet) removeWorkerNamesCommand() *cobra.Command {
 Calls to a removed name get 404 until a worker registers it again.
 A name stays while it has connected workers, pending async calls or dead letters.`,
 		Example: "  slimfaas workers forget 'reports-*'",
-		Args:    ArgsBetween(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
+		Args:    ArgsBetween(1, 1, "specify a worker name or pattern, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var result struct {
@@ -89,7 +89,7 @@ A name stays while it has connected workers, pending async calls or dead letters
 				if err != nil {
 					return err
 				}
-				fmt.Fprintf(c.OutOrStdout(), "names forgotten: %d\n", result.RemovedCount)
+				fmt.Fprintf(c.OutOrStdout(), "names removed: %d\n", result.RemovedCount)
 				if result.KeptCount > 0 {
 					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.KeptCount)
 				}

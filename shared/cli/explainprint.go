@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+// labeledRows is a table of labels and values, as `kubectl describe` prints it.
+type labeledRows [][]string
+
+// add appends a row for each value that is not empty. Only the first has the label.
+func (rows *labeledRows) add(label string, values ...string) {
+	label = "  " + label + ":"
+	for _, value := range values {
+		if value != "" {
+			*rows = append(*rows, []string{label, value})
+			label = ""
+		}
+	}
+}
+
+// print writes the state and a summary, then the problems with the commands to run next, and then the details.
+// listing is the overview of this function alone; it has no functions if it could not be fetched.
+func (result *explanation) print(out io.Writer, listing *overview, programName string) error {
+	var listed listedFunction
+	functionURL := ""
+	if len(listing.Functions) > 0 {
+		listed = listing.Functions[0]
+		functionURL = listing.functionURL(&listed)
+	}
+	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
+		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
+	next := result.ChangeCondition
+	if sleepsIn := formatSleepsIn(listed.SleepsAtUnixMs, listing.NowUnixMs); sleepsIn != "" {
+		next = sleepsIn + " unless it is called"
+	}
+	for _, section := range []struct {
+		title string
+		rows  labeledRows
+	}{
+		{"", result.summaryRows(functionURL, next)},
+		{"\nProblems:\n", result.problemRows(&listed, programName)},
+		{"\nDetails:\n", result.detailRows()},
+	} {
+		if len(section.rows) == 0 {
+			continue
+		}
+		fmt.Fprint(out, section.title)
+		if err := PrintTable(out, section.rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// describeState completes a sentence that begins with the function's name. listedState is its state in `ls`.
+func (result *explanation) describeState(listedState string) string {
+	switch {
+	case result.Pause != nil:
+		return "is paused"
+	case listedState == "Crashing":
+		return "is crashing"
+	case result.Replicas.Ready > 0:
+		return "is awake"
+	case len(result.Problems) > 0:
+		return "is misconfigured"
+	case result.Replicas.Desired > 0:
+		return "is not ready yet"
+	}
+	return "is asleep"
+}
+
+// describeCause says why the function is in its state. If it fails to start, that matters more than why it was
+// woken.
+func (result *explanation) describeCause(listedState string) string {
+	failsToStart := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Desired > 0
+	if failsToStart && result.Pause == nil && len(result.NotReadyReasons) > 0 {
+		return result.NotReadyReasons[0]
+	}
+	return cmp.Or(function.DisplayReason(result.Reason), "reason unknown")
+}
+
+func (result *explanation) summaryRows(functionURL, next string) (rows labeledRows) {
+	rows.add("URL", functionURL)
+	rows.add("Command", result.Command)
+	rows.add("Image", result.Images...)
+	if seconds := result.Activity.IdleTimeoutSeconds; seconds != nil {
+		rows.add("Idle timeout", formatDuration(time.Duration(*seconds)*time.Second))
+	}
+	rows.add("Depends on", cmp.Or(strings.Join(result.Activity.DependsOn, ", "), "none"))
+	rows.add("Next", next)
+	return rows
+}
+
+func (result *explanation) problemRows(listed *listedFunction, programName string) (rows labeledRows) {
+	var commands []string
+	if listed.Trouble != deadLettersIssueKind {
+		rows.add("Health", listed.TroubleText)
+	}
+	rows.add("Error", result.Problems...)
+	rows.add("Not ready", result.NotReadyReasons...)
+	rows.add("Warning", result.Warnings...)
+	if len(result.NotReadyReasons) > 0 || len(result.Problems) == 0 && listed.needsExplanation() {
+		commands = append(commands, programName+" logs "+result.Function)
+	}
+	if listed.DeadLetters > 0 {
+		rows.add("Dead letters", pluralize(listed.DeadLetters, "async call")+" failed permanently")
+		commands = append(commands, programName+" dead-letters ls "+result.Function)
+	}
+	if len(rows) > 0 {
+		rows.add("See also", commands...)
+	}
+	return rows
+}
+
+func (result *explanation) detailRows() (rows labeledRows) {
+	activity := &result.Activity
+	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Desired, "ready", result.Replicas.Ready,
+		"starting", result.Replicas.Starting, "draining", result.Replicas.Draining))
+	if result.describeCause("") != function.DisplayReason(result.Reason) {
+		rows.add("Reason", function.DisplayReason(result.Reason))
+	}
+	rows.add("Scaled by", result.ExternalAutoscaler)
+	streamLabel := "open streams or WebSockets"
+	if activity.OpenStreams == 1 {
+		streamLabel = "open stream or WebSocket"
+	}
+	rows.add("Calls", formatLabeledCounts(
+		"running", max(activity.InFlightSyncCalls-activity.OpenStreams, 0)+activity.EventDeliveries,
+		streamLabel, activity.OpenStreams, "waiting for a replica", activity.AwaitingReplica,
+		"queued", activity.QueuedAsync, "waiting for a retry", activity.AwaitingRetry,
+		"waiting for a callback", activity.AwaitingCallback,
+	))
+	rows.add("Async calls", result.AsyncThrottleReason)
+	if activity.NextAttemptInMs != nil {
+		rows.add("Next attempt", "in "+formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond))
+	}
+	if activity.LastActiveAgoMs != nil {
+		rows.add("Last active", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
+	}
+	result.addScalingRows(&rows)
+	rows.add("Waiting for", strings.Join(result.WaitingFor, ", "))
+	rows.add("Port", result.PortExplanation)
+	return rows
+}
+
+func (result *explanation) addScalingRows(rows *labeledRows) {
+	scaling := result.Scaling
+	if scaling == nil {
+		return
+	}
+	if scaling.SuggestOnly {
+		rows.add("Recommended", pluralize(scaling.ReplicasAfterLimits, "replica"))
+	}
+	for _, signal := range scaling.Signals {
+		rows.add(signal.Name, signal.Formula, signal.UnknownReason)
+	}
+	for _, limit := range scaling.Limits {
+		rows.add("Limit", limit.Name+": "+limit.Description)
+	}
+	const maxChangesShown = 3 // the output of --json includes all changes
+	for _, change := range slices.Backward(scaling.Changes[max(len(scaling.Changes)-maxChangesShown, 0):]) {
+		ago := formatDuration(time.Duration(change.AgoMs) * time.Millisecond)
+		rows.add("Scaled", fmt.Sprintf("%s ago from %d to %d: %s", ago, change.From, change.To, change.Reason))
+	}
+}
