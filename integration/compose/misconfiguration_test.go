@@ -37,7 +37,7 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 		{"many-ports", `SlimFaas/Port: \"80\"`, func(c *containerSpec) {
 			c.ExposedPorts = map[string]struct{}{"80/tcp": {}}
 		}, http.StatusOK},
-		{"crashes", "exit code 1", func(c *containerSpec) { c.Env = []string{"PORT=none"} }, 0},
+		{"crashes", "exited with code 1", func(c *containerSpec) { c.Env = []string{"PORT=none"} }, 0},
 		{"imageless", "No such image", withImage("gone", func(c *containerSpec) {
 			c.ExposedPorts, c.Labels["SlimFaas/ReplicasAtStart"] = map[string]struct{}{"8080/tcp": {}}, "2"
 		}), http.StatusOK},

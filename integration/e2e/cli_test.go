@@ -38,7 +38,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("run fails --wait", 1, "has failed with exit code 3")
 	cli.Run("run hello to me --logs", 0, "hello to me from here")
 	cli.Run("jobs hello", 0, "Succeeded")
-	cli.Run("explain job/hello", 0, "hello: nobody has asked for a run")
+	cli.Run("explain job/hello", 0, "hello: no run is queued or due")
 	cli.Run("logs hello", 0, "hello to me from here")
 	cli.Run("logs library --tail 5", 0, "started, pid")
 

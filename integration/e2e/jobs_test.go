@@ -80,7 +80,7 @@ func TestJobs(t *testing.T) {
 	}
 	c.Eventually(10*time.Second, "/explain reports why the second run waits", func() error {
 		if status, respBody, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK ||
-			!strings.Contains(string(respBody), "as many runs as NumberParallelJob allows") {
+			!strings.Contains(string(respBody), "reached its NumberParallelJob limit") {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil

@@ -93,7 +93,7 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 		"bad-query": {triggerRule("/jobs", "sum("), "parse error"},
 		// This query is too expensive: it reads a million samples.
 		"bad-dear":     {triggerRule("/wide", "sum_over_time(jobs[1m:1ms])"), "use a shorter range, or fewer series"},
-		"bad-gigabyte": {withLongInterval(triggerRule("/gigabyte", "jobs")), "more than 8388608 bytes"},
+		"bad-gigabyte": {withLongInterval(triggerRule("/gigabyte", "jobs")), "larger than 8388608 bytes"},
 		"bad-moved":    {triggerRule("/moved", "jobs"), "redirects are not followed"},
 		"bad-vast":     {triggerRule("/vast", "jobs"), "1e+308"},
 		"bad-most":     {`{"ReplicaMax":0,"Target":{"Concurrency":1}}`, "SlimFaas/Scale.ReplicaMax"},

@@ -58,8 +58,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			t.Errorf("it was away for a second, and the call took %v", elapsed)
 		}
 		status, body, err := c.Do(0, "GET", "/function/gone/x", http.Header{"Prefer": {"wait=5"}}, nil)
-		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections to its port "+wrongPort+
-			`: if its application listens on another port, write that one: SlimFaas/Port`) {
+		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections on port "+wrongPort+
+			": if the application listens on another port, set SlimFaas/Port") {
 			t.Errorf("a wrong port, after five seconds: %d %s, %v", status, body, err)
 		}
 		c.Eventually(20*time.Second, "the wrong port is explained", func() error {
@@ -67,7 +67,7 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				return err
 			}
-			if !strings.Contains(string(body), "refuses connections to its port "+wrongPort) {
+			if !strings.Contains(string(body), "refuses connections on port "+wrongPort) {
 				return fmt.Errorf("%w: %s", harness.ErrConditionNotMet, body)
 			}
 			return nil

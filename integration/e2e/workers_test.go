@@ -88,7 +88,7 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 	harness.Must(w.T, worker.Send(websocket.TextMessage, []byte(`{"type":5,"correlationId":"p","payload":null}`)))
 	w.WaitForWorker(worker, "the ping gets a response", func(h dialin.History) bool { return h.Pongs == 1 })
 	w.ExpectStatus(1, http.MethodPost, "/wake-function/mirror", nil, http.StatusNoContent)
-	if _, got := w.ExpectStatus(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "which dial in") {
+	if _, got := w.ExpectStatus(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "WebSocket workers") {
 		w.T.Errorf("explain: %s", got)
 	}
 	if out, err := harness.RunEdgeClient(w.T, w.Cluster.URL(2), "", "ls"); err != nil || !strings.Contains(out, "mirror") {

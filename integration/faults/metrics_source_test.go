@@ -47,14 +47,14 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 		name, wantReason string
 		handler          http.HandlerFunc
 	}{
-		{"hangs", "did not answer in time", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
-		{"answers 500", "it answers 500", func(w http.ResponseWriter, _ *http.Request) {
+		{"hangs", "timed out", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
+		{"answers 500", "it responded with 500", func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "work 1", http.StatusInternalServerError)
 		}},
 		{"ends in the middle", "in the middle of a line", func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, "work 1")
 		}},
-		{"is gone", "it answers 404", http.NotFound},
+		{"is gone", "it responded with 404", http.NotFound},
 	} {
 		handler.Store(&fault.handler)
 		c.Eventually(time.Minute, "explain reports that /metrics "+fault.name, func() error {

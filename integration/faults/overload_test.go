@@ -141,7 +141,7 @@ func timeAsyncCalls(async harness.AsyncClient, callCount int) time.Duration {
 	async.Cluster.Eventually(3*time.Minute, "all calls have finished", func() error {
 		if !explainShowedLimit {
 			_, text, err := async.Cluster.Get(0, "/explain/"+async.Function)
-			explainShowedLimit = err == nil && strings.Contains(string(text), ` at once, because it answered `)
+			explainShowedLimit = err == nil && strings.Contains(string(text), " at a time, because the function responded with ")
 		}
 		if counts := async.Counts(async.Function); counts.Succeeded+counts.Dead < float64(callCount) {
 			return fmt.Errorf("%+v", counts)

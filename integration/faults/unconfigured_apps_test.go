@@ -56,7 +56,7 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 	})
 	stopKeepingAwake := sync.OnceFunc(func() { close(stop); keepAwake.Wait() })
 	defer stopKeepingAwake()
-	portTakenPattern := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, fixedPort))
+	portTakenPattern := regexp.MustCompile(fmt.Sprintf(`port %d is in use by the function fixed \(pid \d+\)`, fixedPort))
 	for _, path := range []string{"/function/rival/", "/explain/rival", "/"} {
 		c.Eventually(30*time.Second, path+" reports who has the port", func() error { // after the rival's first start
 			header := http.Header{"Prefer": {"wait=2"}, "Accept": {"application/json"}}

@@ -107,7 +107,7 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	expectState("version 2 new []")
 
 	writeFile(t, up.dir, "app.js", "a typo(")
-	up.awaitOutput("crash 3, again in 4s")
+	up.awaitOutput("crash 3, restarting in 4s")
 	writeFile(t, up.dir, "app.js", "process.exit(7)")
 	up.awaitOutput("exit status 7.*crash 1,") // an edit resets the crash count, so the restart is not delayed
 	writeFile(t, up.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))

@@ -115,7 +115,7 @@ func TestWorkersNeverGetStoredCallsOfAWorkload(t *testing.T) {
 				s.awaitBody("/explain/"+name, "not-found")
 				worker = s.registerWorker(name, "")
 			}
-			s.awaitBody("/explain/"+name, "which dial in")
+			s.awaitBody("/explain/"+name, "WebSocket workers")
 			s.awaitBody("/function/"+name+"/", "worker")
 			if h := worker.History(); h.Registered != 1 {
 				t.Errorf("the worker did not keep its connection: %+v", h)

@@ -224,7 +224,7 @@ func addAnnotationType(facts Facts, name, expectation string) {
 func unknownFields(annotation, text, key string) map[string]bool {
 	found := map[string]bool{}
 	for _, warning := range function.Warnings("f", map[string]string{annotation: text}) {
-		if rest, ok := strings.CutPrefix(warning, key+"."); ok && strings.Contains(rest, " is not known") {
+		if rest, ok := strings.CutPrefix(warning, "unknown field "+key+"."); ok {
 			name, _, _ := strings.Cut(rest, " ")
 			found[name] = true
 		}

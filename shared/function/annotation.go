@@ -110,11 +110,11 @@ func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 		if _, valid := typed.Bool(text); valid {
 			return ""
 		}
-		return fmt.Sprintf(`%s=%q is neither "true" nor "false"`, AnnotationFunction, truncate(text))
+		return fmt.Sprintf(`%s=%q must be "true" or "false"`, AnnotationFunction, truncate(text))
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if strings.EqualFold(key, AnnotationFunction) {
-			return key + " has to be written " + AnnotationFunction
+			return key + " must be spelled " + AnnotationFunction
 		}
 	}
 	return ""
@@ -147,9 +147,9 @@ func Warnings(name string, annotations map[string]string) []string {
 				key, AnnotationDefaultTrust)
 		default:
 			if suggestion := typed.ClosestMatch(key, functionKeys); suggestion != "" {
-				diag.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), suggestion)
+				diag.addWarning("unknown annotation %s is ignored; did you mean %s?", truncate(key), suggestion)
 			} else {
-				diag.addWarning("%s is not known and ignored", truncate(key))
+				diag.addWarning("unknown annotation %s is ignored", truncate(key))
 			}
 		}
 	}

@@ -90,9 +90,9 @@ func (s section) warnUnknownFields() {
 			continue
 		}
 		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
-			s.diag.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), suggestion)
+			s.diag.addWarning("unknown field %s.%s is ignored; did you mean %s?", s.path, truncate(name), suggestion)
 		} else {
-			s.diag.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
+			s.diag.addWarning("unknown field %s.%s is ignored", s.path, truncate(name))
 		}
 	}
 }

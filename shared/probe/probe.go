@@ -47,7 +47,7 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	return fmt.Sprintf("%s %s answered %d", e.Method, e.Path, e.Code)
+	return fmt.Sprintf("%s %s returned %d", e.Method, e.Path, e.Code)
 }
 
 // IsNotFound reports whether an error from Probe is a 404: the server responds, but does not serve the path
@@ -80,7 +80,7 @@ func (p Prober) Probe(ctx context.Context, host string, port int, health *functi
 	target, err := url.Parse("http://" + net.JoinHostPort(host,
 		strconv.Itoa(port)) + "/" + strings.TrimPrefix(health.Path, "/"))
 	if err != nil {
-		return fmt.Errorf("asking GET %s: %w", health.Path, err)
+		return fmt.Errorf("probing GET %s: %w", health.Path, err)
 	}
 	for range maxRedirects {
 		next, err := p.probeOnce(ctx, target, health)
@@ -89,7 +89,7 @@ func (p Prober) Probe(ctx context.Context, host string, port int, health *functi
 		}
 		target = next
 	}
-	return fmt.Errorf("GET %s leads from one redirect to the next, %d times", health.Path, maxRedirects)
+	return fmt.Errorf("GET %s was redirected more than %d times", health.Path, maxRedirects)
 }
 
 // maxRedirects is the kubelet's limit on redirects.
@@ -122,7 +122,7 @@ func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	conn, err := dial(ctx, "tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("connecting to ask for its health: %w", err)
+		return nil, fmt.Errorf("connecting for the health check: %w", err)
 	}
 	return conn, nil
 }
@@ -136,7 +136,7 @@ func (p Prober) probeHTTP(
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
-		return nil, fmt.Errorf("asking GET %s: %w", target.Path, err)
+		return nil, fmt.Errorf("probing GET %s: %w", target.Path, err)
 	}
 	request.Close = true
 	request.Header.Set("User-Agent", p.UserAgent)
@@ -214,7 +214,8 @@ func checkResponse(ctx context.Context, response *http.Response, health *functio
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return noResponseError(ctx, health, err)
 	}
-	return fmt.Errorf("GET %s answered %d without %q", health.Path, response.StatusCode, health.Contains)
+	return fmt.Errorf("GET %s returned %d, but the body does not contain %q",
+		health.Path, response.StatusCode, health.Contains)
 }
 
 // noResponseError returns the error for a probe that got no complete response.
@@ -222,7 +223,7 @@ func noResponseError(ctx context.Context, health *function.Health, err error) er
 	if ctx.Err() != nil {
 		err = ctx.Err() // more informative than the I/O timeout that it caused
 	}
-	return fmt.Errorf("GET %s was not answered: %w", health.Path, err)
+	return fmt.Errorf("GET %s got no response: %w", health.Path, err)
 }
 
 // ToWire converts a probe to the protobuf form that edges (the proxies) receive, so that they can probe a

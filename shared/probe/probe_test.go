@@ -47,15 +47,15 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 		"TCP probe":                         {function.Health{}, ""},
 		"probing disabled":                  {function.Health{None: true, Port: 1}, ""},
 		"redirect to another host succeeds": {function.Health{Path: "/login"}, ""},
-		"same-host redirect is followed":    {function.Health{Path: "/health"}, "GET /health answered 503"},
-		"a redirect to itself":              {function.Health{Path: "redirect-loop"}, "from one redirect to the next"},
-		"an error":                          {function.Health{Path: "/broken"}, "GET /broken answered 500"},
+		"same-host redirect is followed":    {function.Health{Path: "/health"}, "GET /health returned 503"},
+		"a redirect to itself":              {function.Health{Path: "redirect-loop"}, "redirected more than"},
+		"an error":                          {function.Health{Path: "/broken"}, "GET /broken returned 500"},
 		"expected text and custom headers": {function.Health{
 			Path: "/host", Contains: "for app.test, text/html",
 			Headers: map[string]string{"host": "app.test", "Accept": "text/html"},
 		}, ""},
 		"expected text is missing": {function.Health{Path: "/host", Contains: "ready"},
-			`answered 200 without "ready"`},
+			`returned 200, but the body does not contain "ready"`},
 	} {
 		err := Prober{}.Probe(t.Context(), "127.0.0.1", address.Port, &test.health)
 		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {

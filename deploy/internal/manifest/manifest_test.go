@@ -185,7 +185,7 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 			`must be "true", found "perhaps"`},
 		{"function annotation in lowercase",
 			"functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n",
-			"slimfaas/function has to be written SlimFaas/Function"},
+			"slimfaas/function must be spelled SlimFaas/Function"},
 		{"no command", "functions: {hello: {annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"functions.hello: command is missing"},
 		{"debugUrl", "functions: {hello: {debugUrl: \"https://x\", annotations: {SlimFaas/Function: \"true\"}}}\n",

@@ -101,7 +101,7 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 	runCommand(t, "", cmp.Or(os.Getenv("ENGINE"), "docker"), "stop", shopID)
 	eventually(t, "SlimFaas knows who stopped the shop", func() error {
 		output := docker(t, "exec", slimFaasID, "/edge", "explain", "shop")
-		if !strings.Contains(output, "its user stopped it") {
+		if !strings.Contains(output, "it was stopped manually") {
 			return errors.New(output)
 		}
 		return nil

@@ -278,7 +278,7 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 				return fx.requestedReplicas("hello") == 1
 			})
 			if e := fx.explain("hello"); e.Inputs.ConcurrencyLimit != 2 ||
-				!strings.HasPrefix(e.AsyncLimitNote, "2 at once, because it answered 429 (busy) 3s ago") {
+				!strings.HasPrefix(e.AsyncLimitNote, "limited to 2 at a time, because the function responded with 429 (busy) 3s ago") {
 				t.Errorf("explained are %d calls at once: %s", e.Inputs.ConcurrencyLimit, e.AsyncLimitNote)
 			}
 			fx.assertNever("asleep with a backlog", 40*time.Second, func() bool { return fx.requestedReplicas("hello") != 1 })
@@ -423,7 +423,7 @@ func TestMisconfiguredFunctionDoesNotAffectOthers(t *testing.T) {
 				!strings.Contains(record.GetProblems()[0], "ReplicasMin") {
 				t.Errorf("its record says %v", record.GetProblems())
 			}
-			if e := fx.explain("bad"); len(e.Problems) != 1 || !strings.Contains(e.Reason, "problems") {
+			if e := fx.explain("bad"); len(e.Problems) != 1 || !strings.Contains(e.Reason, "invalid annotations") {
 				t.Errorf("explain: %+v", e)
 			}
 			fx.orchestrator.AddFunction("bad", idleTimeout10s)

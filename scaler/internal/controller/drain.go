@@ -29,7 +29,7 @@ func (t *leaderTerm) advanceDrain(
 		if st.lastScaleResponse == nil && f.Revision != st.lastPublished.function.Revision {
 			st.assumeVictimsStopped(now) // the workload has changed since the unanswered request
 		} else {
-			st.waitingFor = "the orchestrator's answer"
+			st.waitingFor = "a response from the orchestrator"
 			return drain.Wait
 		}
 	}

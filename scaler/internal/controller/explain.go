@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // Explanation gives the reasons for a function's replica count. It is the JSON response of GET
@@ -87,7 +88,7 @@ type Override struct {
 }
 
 // ErrNotLeading is returned by methods that only the leading scaler can serve.
-var ErrNotLeading = errors.New("this scaler does not lead")
+var ErrNotLeading = errors.New("this scaler is not the leader")
 
 // Explain explains a function's replica count; found is false if there is no such function. It rereads the
 // queue's state first, so that the result includes an operator's latest override. If the queue is
@@ -138,8 +139,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		},
 	}
 	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.HasSharedAddress }) {
-		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: "+
-			"so they are no internal callers, and may not call private functions")
+		e.Warnings = append(e.Warnings, "its pods share their node's address (hostNetwork), "+
+			"so they are treated as external callers and cannot call private functions")
 	}
 	if f.NoScaleDownReason != "" {
 		e.Warnings = append(e.Warnings, f.NoScaleDownReason)
@@ -149,7 +150,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	}
 	if e.ScaledBy != "" && f.Spec.Scale != nil && (f.Spec.Scale.Target != nil || len(f.Spec.Scale.Triggers) > 0) {
 		e.Warnings = append(e.Warnings,
-			"SlimFaas/Scale has no effect, because something else changes the replicas: "+e.ScaledBy)
+			"SlimFaas/Scale has no effect, because something else scales this function: "+e.ScaledBy)
 	}
 	if input.Paused {
 		e.Pause = &Pause{Stopped: input.RequestedReplicas == 0 && input.ExistingReplicas == 0}
@@ -167,8 +168,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	if async := input.AsyncCalls; async.ConcurrencyLimit > 0 {
 		e.Inputs.ConcurrencyLimit = async.ConcurrencyLimit
 		e.AsyncLimitNote = fmt.Sprintf(
-			"%d at once, because it answered %d (busy) %s ago; the number grows again while it answers",
-			async.ConcurrencyLimit, async.BusyStatus, max(now.Sub(async.BusyAt), 0).Round(time.Second),
+			"limited to %d at a time, because the function responded with %d (busy) %s ago; "+
+				"the limit rises again as calls succeed",
+			async.ConcurrencyLimit, async.BusyStatus, typed.FormatDuration(max(now.Sub(async.BusyAt), 0).Round(time.Second)),
 		)
 	}
 	if !t.queueState.readAt.IsZero() {
@@ -190,8 +192,9 @@ func concatNonNil(parts ...[]string) []string {
 
 // backlogFullAdvice returns advice for replicas that get more calls than they can handle at once.
 func backlogFullAdvice(replicas []string) string {
-	return fmt.Sprintf(`%s: more connections came in the last minute than it takes at once, and calls waited for that: `+
-		`write %s: "1", or as many as a replica does at once, and they wait in order`, replicas[0],
+	return fmt.Sprintf("%s could not accept connections fast enough in the last minute, which delayed calls: "+
+		`set %s to the number of requests a replica handles at a time (such as "1"), so that calls wait in order`,
+		replicas[0],
 		function.AnnotationNumberParallelRequestPerPodSync)
 }
 

@@ -82,7 +82,7 @@ func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (r
 			switch {
 			case proto.Unmarshal(response, &digest) != nil:
 			case !digest.GetSupportsPause():
-				return digest.GetSender() + " is of an earlier release and would ignore the pause; finish the upgrade first", nil
+				return digest.GetSender() + " runs an earlier release and would ignore the pause; finish the upgrade first", nil
 			// In a response to TableAsk, Leader is the name of the responding scaler.
 			case digest.GetLeader() != "":
 				upToDateScalers[digest.GetLeader()] = true
@@ -96,7 +96,7 @@ func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (r
 		return upToDateScalers[name]
 	})
 	return strings.Join(silentScalers,
-		", ") + " does not answer, and may be a scaler of an earlier release that would wake it; " +
+		", ") + " does not respond, and may be a scaler of an earlier release that would wake it; " +
 		"finish the upgrade first, or try again if that scaler is restarting", nil
 }
 

@@ -48,14 +48,14 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 				{Sender: "edge-0", SupportsPause: true}, {Leader: "slimfaas-scaler-b", SupportsPause: true},
 			}
 		},
-		"edge-1 is of an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
-		"slimfaas-scaler-b does not answer": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
+		"edge-1 runs an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
+		"slimfaas-scaler-b does not respond": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
 		"volumes would be deleted": func(fx *fixture) {
 			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) {
 				f.NoScaleDownReason = "its volumes would be deleted"
 			})
 		},
-		"belong to someone else": func(fx *fixture) {
+		"not scaled by SlimFaas": func(fx *fixture) {
 			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.ExternallyManaged = true })
 		},
 	} {

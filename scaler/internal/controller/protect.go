@@ -16,6 +16,6 @@ func (st *functionState) preventScaleDown(f *workload.Function, currentReplicas 
 	d := &st.decision
 	if d.Replicas < currentReplicas {
 		d.Replicas, d.Kind = currentReplicas, decide.NoChange
-		d.Reason, d.WhatWouldChangeIt = f.NoScaleDownReason, "a change of the workload that allows scaling down"
+		d.Reason, d.WhatWouldChangeIt = f.NoScaleDownReason, "scales down once the workload's configuration allows it"
 	}
 }

@@ -154,15 +154,15 @@ func newQueueState(snapshot queueSnapshot) queueState {
 func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapshot) string {
 	switch {
 	case now.Before(t.startedAt.Add(newLeaderScaleDownDelay)):
-		return fmt.Sprintf("a new leader shrinks nothing for %s", newLeaderScaleDownDelay)
+		return fmt.Sprintf("the first %s after a leader change, in which nothing scales down", newLeaderScaleDownDelay)
 	case t.queueState.readAt.IsZero():
-		return "the history is not read yet"
+		return "the activity history has not been loaded yet"
 	case now.Sub(t.queueState.readAt) > maxQueueStateAge:
-		return "the queue cannot be read"
+		return "the queue is unreachable"
 	case !workloads.WatchConnected:
 		return "the orchestrator is not being watched"
 	case !t.QueueDemand.HasFullReport():
-		return "the queue has not said what it holds"
+		return "the queue has not reported its backlog"
 	}
 	reports := map[demand.Edge]demand.EdgeStatus{}
 	for _, report := range t.EdgeLoads.Edges() {
@@ -176,7 +176,7 @@ func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapsho
 		case report.Epoch != t.epoch:
 			return fmt.Sprintf("%s has not reported under epoch %d", edge.Name, t.epoch)
 		case now.Sub(report.ReceivedAt) > demand.MaxReportAge:
-			return edge.Name + " is silent"
+			return edge.Name + " has stopped reporting its load"
 		}
 	}
 	for name, expiredAt := range t.queueState.edgeExpiredAt {
@@ -184,7 +184,7 @@ func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapsho
 			continue // the orchestrator reports the edge dead, so the edge has no calls under way
 		}
 		if now.Before(expiredAt.Add(t.VanishedEdgeGracePeriod)) {
-			return name + " vanished and may still have calls"
+			return name + " disappeared and may still have calls in flight"
 		}
 	}
 	return ""

@@ -41,7 +41,7 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 			fx.assertNever("stopped with an open call", 10*time.Second, func() bool {
 				return fx.requestedReplicas("hello") != 1
 			})
-			if e := fx.explain("hello"); !e.Restarting || !strings.Contains(e.Reason, "restarts") {
+			if e := fx.explain("hello"); !e.Restarting || !strings.Contains(e.Reason, "restarting") {
 				t.Errorf("explained as %+v", e)
 			}
 			fx.edges[0].addCalls("hello", "hello-0", -1)
@@ -69,7 +69,7 @@ func TestRestartIsRolling(t *testing.T) {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
 			fx.requestRestart("asleep", "")
-			fx.requestRestart("broken", "problems")
+			fx.requestRestart("broken", "invalid annotations")
 			oldInstances := fx.replicaInstances("hello")
 			fx.requestRestart("hello", "")
 			minReady := 8

@@ -25,7 +25,7 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 		wantBlocker string
 		unblock     func(*fixture)
 	}{
-		"the queue cannot be read": {
+		"the queue is unreachable": {
 			beforeTerm: func(fx *fixture) { fx.queue.setUnavailable(true) }, wantBlocker: "history",
 			unblock: func(fx *fixture) { fx.queue.setUnavailable(false) },
 		},
@@ -42,7 +42,7 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 			},
 		},
 		"an edge vanished a moment ago": {
-			beforeTerm: func(fx *fixture) { fx.expireEdge("edge-1") }, wantBlocker: "edge-1 vanished",
+			beforeTerm: func(fx *fixture) { fx.expireEdge("edge-1") }, wantBlocker: "edge-1 disappeared",
 			unblock: func(fx *fixture) { fx.orchestrator.SetComponent("edge-1", false) },
 		},
 		"the orchestrator is unreachable": {

@@ -37,8 +37,8 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 			continue
 		}
 		if r.Worker != nil {
-			reasons = append(reasons, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has ended, "+
-				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.EdgeAddress))
+			reasons = append(reasons, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has stopped, "+
+				"or the edges cannot connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.EdgeAddress))
 			continue
 		}
 		port, portReason := uint32(f.Spec.Port), ""
@@ -49,9 +49,9 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 			portReason = " (" + r.PortReason + ")"
 		}
 		exampleAnnotation := function.PortAnnotationExample(int(port))
-		reasons = append(reasons, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
-			`if its application listens on another port, write that one: %s; `+
-			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0; a network policy or firewall may also reject the edges",
+		reasons = append(reasons, fmt.Sprintf("%s is reported ready, but refuses connections on port %d%s: if the "+
+			"application listens on another port, set %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
+			"a network policy or firewall may also block the edges",
 			r.Name, port, portReason, exampleAnnotation))
 	}
 	return reasons

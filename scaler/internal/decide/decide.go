@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // Kind classifies a decision by its cause.
@@ -29,7 +31,7 @@ type Decision struct {
 	Kind     Kind
 	// Reason explains the decision to users. The text is stable while nothing important changes.
 	Reason string
-	// WhatWouldChangeIt tells users what would lead to a different decision.
+	// WhatWouldChangeIt tells users what happens next, as in "sleeps after 5m without activity".
 	WhatWouldChangeIt string
 	// ReevaluateAt is when the passing of time alone may change the decision, or zero if it cannot.
 	ReevaluateAt time.Time
@@ -55,21 +57,21 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 	if f.HasInvalidConfig {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
-			Reason:            "its annotations have problems, so its replicas stay as they are",
-			WhatWouldChangeIt: "annotations without problems",
+			Reason:            "it has invalid annotations, so SlimFaas does not scale it",
+			WhatWouldChangeIt: "scaling resumes when the annotations are fixed",
 		}
 	}
 	if f.ExternallyManaged {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
-			Reason:            "its replicas belong to someone else (" + cmp.Or(f.ManagedBy, "debugUrl") + ")",
-			WhatWouldChangeIt: "nothing",
+			Reason:            "it is not scaled by SlimFaas (" + cmp.Or(f.ManagedBy, "debugUrl") + ")",
+			WhatWouldChangeIt: "SlimFaas does not change its replica count",
 		}
 	}
 	if f.ExitedSuccessfully {
 		return Decision{
-			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "it has finished: it ended by itself without an error",
-			WhatWouldChangeIt: "its user, who may start it again",
+			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "it exited successfully and is not restarted",
+			WhatWouldChangeIt: "stays stopped until you start it again",
 		}
 	}
 	unreadyDeps, warnings := ev.unreadyDependencies(f)
@@ -104,12 +106,12 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		}
 	}
 	if f.ExternalAutoscaler != "" && d.Replicas != f.RequestedReplicas && d.Replicas > 0 && f.RequestedReplicas > 0 {
-		d.Reason = fmt.Sprintf("%s scales it while it is awake; otherwise: %s", f.ExternalAutoscaler, d.Reason)
+		d.Reason = fmt.Sprintf("%s scales it while it is awake; SlimFaas would decide: %s", f.ExternalAutoscaler, d.Reason)
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
 	if d.Replicas > f.RequestedReplicas && f.SchedulingFailure != "" {
-		d.Reason = fmt.Sprintf("wants %d replicas, but a replica cannot be placed: %s", d.Replicas, f.SchedulingFailure)
-		d.WhatWouldChangeIt = "room for its replicas"
+		d.Reason = fmt.Sprintf("it needs %d replicas, but a replica cannot be scheduled: %s", d.Replicas, f.SchedulingFailure)
+		d.WhatWouldChangeIt = "scales up when there is capacity to schedule its replicas"
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
 	return d
@@ -130,14 +132,14 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	}
 	if f.StoppedByUser && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f) == "" {
 		return Decision{
-			Replicas: f.RequestedReplicas, Reason: "its user stopped it",
-			WhatWouldChangeIt: "a call, a wake, or its user, who may start it again",
+			Replicas: f.RequestedReplicas, Reason: "it was stopped manually",
+			WhatWouldChangeIt: "starts on the next call or wake request, or when you start it",
 		}
 	}
 	if f.RequestedReplicas < max(minReplicas, 1) && (mustRun || f.RequestedReplicas < minReplicas) {
 		d := Decision{
 			Replicas: minReplicas, Kind: ScaleUp, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", minReplicas),
-			WhatWouldChangeIt: "another ReplicasMin",
+			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
 		}
 		if mustRun {
 			d.Replicas = startCount
@@ -152,8 +154,8 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		}
 		if len(unreadyDeps) > 0 {
 			d.DepsBlockingStart = unreadyDeps
-			d.Reason = fmt.Sprintf("%s, but it depends on %s, not ready yet", d.Reason, strings.Join(unreadyDeps, ", "))
-			d.WhatWouldChangeIt = "ready replicas of " + strings.Join(unreadyDeps, ", ")
+			d.Reason = fmt.Sprintf("%s, but it is waiting for its dependencies: %s", d.Reason, strings.Join(unreadyDeps, ", "))
+			d.WhatWouldChangeIt = "starts when these dependencies are ready: " + strings.Join(unreadyDeps, ", ")
 			d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		}
 		return d
@@ -172,13 +174,13 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		case f.ReadyReplicas == 0 && ev.now.Before(startDeadline):
 			return Decision{
 				Replicas: f.RequestedReplicas, ReevaluateAt: startDeadline,
-				Reason:            "it is starting: its idle time begins when a replica is ready",
-				WhatWouldChangeIt: "a ready replica, or none until " + startDeadline.UTC().Format(time.RFC3339),
+				Reason:            "it is starting; the idle timeout begins when a replica is ready",
+				WhatWouldChangeIt: "scales down unless a replica is ready by " + startDeadline.UTC().Format(time.RFC3339),
 			}
 		case need.dependentWithReplicas != "":
 			return Decision{
-				Replicas: f.RequestedReplicas, Reason: need.dependentWithReplicas + ", which depends on it, has not ended yet",
-				WhatWouldChangeIt: "the end of " + need.dependentWithReplicas,
+				Replicas: f.RequestedReplicas, Reason: need.dependentWithReplicas + ", which depends on it, is still running",
+				WhatWouldChangeIt: "scales down after " + need.dependentWithReplicas + " has stopped",
 			}
 		}
 	}
@@ -187,24 +189,27 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	switch {
 	case isIdle && f.RequestedReplicas > minReplicas && attemptDueSoon:
 		return Decision{
-			Replicas: f.RequestedReplicas, Reason: "a waiting call is due in a moment",
-			WhatWouldChangeIt: "the end of that call",
+			Replicas: f.RequestedReplicas, Reason: "a delayed async call or a retry is due soon",
+			WhatWouldChangeIt: "scales down after that call has finished",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	case isIdle && f.RequestedReplicas > minReplicas:
 		return Decision{
-			Replicas: minReplicas, Kind: IdleScaleDown, WhatWouldChangeIt: "a call, a queued call or a wake",
-			Reason: fmt.Sprintf("no activity for its idle time of %s", idleTimeout), ReevaluateAt: f.AsyncCalls.NextAttemptAt,
+			Replicas: minReplicas, Kind: IdleScaleDown, WhatWouldChangeIt: "wakes on the next call or wake request",
+			Reason:       fmt.Sprintf("no activity for %s (its idle timeout)", typed.FormatDuration(idleTimeout)),
+			ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
 	case f.RequestedReplicas == 0:
 		return Decision{
-			Replicas: 0, Reason: "it sleeps: nobody calls it",
-			WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", ReevaluateAt: f.AsyncCalls.NextAttemptAt,
+			Replicas: 0, Reason: function.ReasonAsleep,
+			WhatWouldChangeIt: "wakes on the next call, wake request or scheduled wake-up",
+			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	case isIdle:
 		return Decision{
-			Replicas: f.RequestedReplicas, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", minReplicas),
-			WhatWouldChangeIt: "another ReplicasMin", ReevaluateAt: f.AsyncCalls.NextAttemptAt,
+			Replicas: f.RequestedReplicas, Reason: fmt.Sprintf("idle, kept at %d by SlimFaas/ReplicasMin", minReplicas),
+			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
+			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	default:
 		d := Decision{
@@ -238,7 +243,7 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
 	if autoscaled.Replicas != f.RequestedReplicas && !f.Spec.Scale.Suggest {
 		d.Replicas, d.Kind, d.Reason = autoscaled.Replicas, Autoscale, autoscaled.Reason
-		d.WhatWouldChangeIt = "another load"
+		d.WhatWouldChangeIt = "scales again when the load changes"
 	}
 }
 
@@ -248,10 +253,10 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 	d := Decision{
 		Replicas: pinnedReplicas, Kind: ManualOverride, ReevaluateAt: f.ReplicaOverride.ExpiresAt,
 		Reason:            fmt.Sprintf("an operator asked for %d", f.ReplicaOverride.Replicas),
-		WhatWouldChangeIt: "the end of the operator's time at " + f.ReplicaOverride.ExpiresAt.UTC().Format(time.RFC3339),
+		WhatWouldChangeIt: "automatic scaling resumes at " + f.ReplicaOverride.ExpiresAt.UTC().Format(time.RFC3339),
 	}
 	if pinnedReplicas != f.ReplicaOverride.Replicas {
-		d.Reason += fmt.Sprintf(", the function allows %d", pinnedReplicas)
+		d.Reason += fmt.Sprintf(", but its configuration allows %d", pinnedReplicas)
 	}
 	if pinnedReplicas == 0 && need.cause != "" {
 		d.Replicas = max(f.RequestedReplicas, startCount)
@@ -259,9 +264,6 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 	}
 	return d
 }
-
-// ReasonIdle is the reason given for an awake function that is only waiting for its idle timeout.
-const ReasonIdle = "it was active within its idle time"
 
 // awakeReason explains why a function is awake.
 func (ev *Evaluator) awakeReason(need wakeNeed) string {
@@ -271,21 +273,26 @@ func (ev *Evaluator) awakeReason(need wakeNeed) string {
 	case need.sourceFunction != "":
 		return "recent activity of " + need.sourceFunction
 	default:
-		return ReasonIdle
+		return function.ReasonIdle
 	}
 }
 
 // describeSleep explains when an awake function will scale down.
 func (ev *Evaluator) describeSleep(need wakeNeed, minReplicas int, idleTimeout time.Duration) string {
-	outcome := fmt.Sprintf("then %d replicas", minReplicas)
-	if minReplicas == 1 {
-		outcome = "then 1 replica"
+	outcome := "sleeps"
+	if minReplicas > 0 {
+		outcome = fmt.Sprintf("scales down to %d", minReplicas)
 	}
-	if need.cause != "" {
-		return fmt.Sprintf("the end of that, and %s without activity: %s", idleTimeout, outcome)
+	switch need.cause {
+	case "":
+		return fmt.Sprintf("%s at %s unless it is called",
+			outcome, need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339))
+	case causeOpenStream:
+		return fmt.Sprintf("%s %s after the last stream or WebSocket closes; close the client, "+
+			"or set %s to close idle streams", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
+	default:
+		return fmt.Sprintf("%s after %s without activity", outcome, typed.FormatDuration(idleTimeout))
 	}
-	return fmt.Sprintf("no activity until %s: %s",
-		need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339), outcome)
 }
 
 // earliest returns the earlier of two times, ignoring a zero time.

@@ -45,9 +45,9 @@ func TestDecideOneFunction(t *testing.T) {
 		},
 			1, decide.NoChange, "active within", noon.Add(10 * time.Second)},
 		"awake, never active": {func(f *decide.Function) { f.RequestedReplicas = 1 }, 0, decide.IdleScaleDown,
-			"no activity for its idle time of 10s", time.Time{}},
+			"no activity for 10s (its idle timeout)", time.Time{}},
 		"a pending call wakes": {func(f *decide.Function) { f.OpenCalls.WaitingForReplica = 1 }, 1, decide.ScaleUp,
-			"wait for a replica",
+			"waiting for a replica",
 			time.Time{}},
 		"a queued call wakes": {func(f *decide.Function) { f.AsyncCalls.Queued = 1 }, 1, decide.ScaleUp, "queued",
 			time.Time{}},
@@ -88,19 +88,19 @@ func TestDecideOneFunction(t *testing.T) {
 			f.LastKnownActivityAt = ago(11 * time.Second)
 			f.AsyncCalls.Delayed = 1
 			f.AsyncCalls.NextAttemptAt = noon.Add(time.Second)
-		}, 1, decide.NoChange, "due in a moment", noon.Add(time.Second)},
-		"its user stopped it: ReplicasMin does not start it": {func(f *decide.Function) {
+		}, 1, decide.NoChange, "due soon", noon.Add(time.Second)},
+		"it was stopped manually: ReplicasMin does not start it": {func(f *decide.Function) {
 			f.StoppedByUser, f.Spec.ReplicasMin = true, 1
 		},
-			0, decide.NoChange, "its user stopped it", time.Time{}},
-		"its user stopped it: a call starts it": {func(f *decide.Function) {
+			0, decide.NoChange, "it was stopped manually", time.Time{}},
+		"it was stopped manually: a call starts it": {func(f *decide.Function) {
 			f.StoppedByUser, f.OpenCalls.WaitingForReplica = true, 1
 		},
-			1, decide.ScaleUp, "wait for a replica", time.Time{}},
+			1, decide.ScaleUp, "waiting for a replica", time.Time{}},
 		"exited successfully: nothing starts it": {func(f *decide.Function) {
 			f.ExitedSuccessfully, f.OpenCalls.WaitingForReplica, f.Spec.ReplicasMin = true, 1, 1
 		},
-			0, decide.Unmanaged, "finished", time.Time{}},
+			0, decide.Unmanaged, "exited successfully", time.Time{}},
 		"active just within the idle time": {func(f *decide.Function) {
 			f.RequestedReplicas, f.LastKnownActivityAt = 2, ago(10*time.Second-1)
 		},
@@ -138,10 +138,10 @@ func TestDecideOneFunction(t *testing.T) {
 			1, decide.NoChange, "in progress", time.Time{}},
 		"an open stream keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.OpenCalls.Streams = 1, 1
-		}, 1, decide.NoChange, "in progress", time.Time{}},
+		}, 1, decide.NoChange, "an open stream or WebSocket", time.Time{}},
 		"a delivery keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.OpenCalls.AsyncAndEventCalls = 1, 1
-		}, 1, decide.NoChange, "deliveries", time.Time{}},
+		}, 1, decide.NoChange, "being delivered", time.Time{}},
 		"a running call keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.AsyncCalls.Running = 1, 1
 		}, 1, decide.NoChange, "running", time.Time{}},
@@ -155,12 +155,12 @@ func TestDecideOneFunction(t *testing.T) {
 			7, decide.NoChange, "active within", noon.Add(9 * time.Second)},
 		"a function with an invalid configuration is not scaled": {func(f *decide.Function) {
 			f.RequestedReplicas, f.HasInvalidConfig = 3, true
-		}, 3, decide.Unmanaged, "problems",
+		}, 3, decide.Unmanaged, "invalid annotations",
 			time.Time{}},
 		"the reason names the external manager": {func(f *decide.Function) {
 			f.RequestedReplicas, f.ExternallyManaged, f.ManagedBy = 1, true, "managed by KEDA"
 		},
-			1, decide.Unmanaged, "someone else (managed by KEDA)", time.Time{}},
+			1, decide.Unmanaged, "not scaled by SlimFaas (managed by KEDA)", time.Time{}},
 		"an external autoscaler controls an awake function": {func(f *decide.Function) {
 			f.RequestedReplicas, f.Spec.ReplicasMin, f.ExternalAutoscaler = 5, 1, "HorizontalPodAutoscaler web"
 		}, 5, decide.NoChange, "HorizontalPodAutoscaler web scales it while it is awake", time.Time{}},
@@ -175,7 +175,7 @@ func TestDecideOneFunction(t *testing.T) {
 		"an externally managed function is not scaled": {func(f *decide.Function) {
 			f.RequestedReplicas, f.ExternallyManaged = 1, true
 		}, 1, decide.Unmanaged,
-			"someone else", time.Time{}},
+			"not scaled by SlimFaas", time.Time{}},
 		"unschedulable replica blocks scale-up": {func(f *decide.Function) {
 			f.OpenCalls.WaitingForReplica, f.SchedulingFailure = 1, "exceeded quota"
 		},
@@ -221,7 +221,7 @@ func TestDecideOneFunction(t *testing.T) {
 		}, 0, decide.ManualOverride, "operator asked for 0", noon.Add(time.Minute)},
 		"pending work takes precedence over an override of zero": {func(f *decide.Function) {
 			f.OpenCalls.WaitingForReplica, f.ReplicaOverride = 1, &decide.Override{ExpiresAt: noon.Add(time.Minute)}
-		}, 1, decide.ManualOverride, "but calls wait", noon.Add(time.Minute)},
+		}, 1, decide.ManualOverride, "but calls are waiting", noon.Add(time.Minute)},
 		"a schedule wakes": {func(f *decide.Function) {
 			f.Spec.Schedule.TimeZoneID, f.Spec.Schedule.Default.WakeUp = "UTC", []string{"12:00"}
 		},
@@ -343,7 +343,7 @@ func TestDecideWithDependencies(t *testing.T) {
 				newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", withInvalidConfig),
 			},
 			wantReplicas: map[string]int{"shop": 1, "db": 0},
-			wantWarning:  map[string]string{"shop": "broken"},
+			wantWarning:  map[string]string{"shop": "invalid annotations"},
 		},
 		"a cycle blocks nothing, with a warning": {
 			functions: []*decide.Function{
@@ -523,13 +523,13 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	db.StoppedByUser = true
 	evaluator = decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	if toStart := evaluator.NextToStart("app"); len(toStart) != 0 {
-		t.Errorf("%q is started although its user stopped it", toStart)
+		t.Errorf("%q is started although it was stopped manually", toStart)
 	}
-	if d := evaluator.Decide(db); d.Replicas != 0 || !strings.Contains(d.Reason, "its user stopped it") {
+	if d := evaluator.Decide(db); d.Replicas != 0 || !strings.Contains(d.Reason, "it was stopped manually") {
 		t.Errorf("db: %+v", d)
 	}
 	if d := evaluator.Decide(app); !slices.Equal(d.DepsBlockingStart, []string{"db"}) || len(d.Warnings) != 1 ||
-		!strings.Contains(d.Warnings[0], "its user stopped") {
+		!strings.Contains(d.Warnings[0], "stopped manually") {
 		t.Errorf("app: %+v", d)
 	}
 	if toStart := evaluator.NextToStart("db"); !slices.Equal(toStart, []string{"db"}) {

@@ -51,7 +51,7 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 			need := evaluator.needs[f.Name]
 			if anyFunctionNeed.sourceFunction != f.Name {
 				need.merge(anyFunctionNeed.sourceFunction, anyFunctionNeed,
-					"it starts as soon as any function has work, and "+anyFunctionNeed.sourceFunction+" has")
+					"it wakes whenever any function is active, and "+anyFunctionNeed.sourceFunction+" is")
 			}
 			evaluator.needs[f.Name] = need
 		}
@@ -91,7 +91,10 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 	return n
 }
 
-const causeDeployed = "its pod template changed (SlimFaas/WakeOnDeploy)"
+const (
+	causeDeployed   = "its pod template changed (SlimFaas/WakeOnDeploy)"
+	causeOpenStream = "an open stream or WebSocket keeps it awake"
+)
 
 // wakeCause returns why f itself must run now, or "".
 func (ev *Evaluator) wakeCause(f *Function) string {
@@ -99,7 +102,7 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 		return cause
 	}
 	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {
-		return "its trigger " + trigger + " asks for replicas"
+		return "its trigger " + trigger + " requests replicas"
 	}
 	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
 		return causeDeployed
@@ -111,21 +114,23 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 func (ev *Evaluator) workCause(f *Function) string {
 	switch {
 	case f.OpenCalls.WaitingForReplica > 0:
-		return "calls wait for a replica"
-	case f.OpenCalls.InFlight > 0 || f.OpenCalls.Streams > 0:
+		return "calls are waiting for a replica"
+	case f.OpenCalls.Streams > 0 && f.OpenCalls.Streams >= f.OpenCalls.InFlight:
+		return causeOpenStream
+	case f.OpenCalls.InFlight > 0:
 		return "calls are in progress"
 	case f.OpenCalls.AsyncAndEventCalls > 0:
-		return "deliveries are in progress"
+		return "async calls or events are being delivered"
 	case f.AsyncCalls.Running > 0:
-		return "queued calls are running"
+		return "async calls are running"
 	case f.AsyncCalls.Queued > 0:
-		return "calls are queued"
+		return "async calls are queued"
 	case f.AsyncCalls.AwaitingCallback > 0:
-		return "queued calls await their callback"
+		return "async calls are waiting for their callback"
 	case f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() && !ev.now.Before(f.AsyncCalls.NextAttemptAt):
-		return "a waiting call is due"
+		return "a delayed async call or a retry is due"
 	case !f.LastWakeRequestAt.IsZero() && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL)):
-		return "a wake was asked for"
+		return "a wake was requested"
 	case f.KeepAwakeStage != KeepAwakeOff:
 		return causeKeepAwake
 	}
@@ -161,11 +166,11 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 			// Within a cycle, merely being awake must not keep a dependency awake, or the members would keep
 			// each other awake forever.
 			case slices.Contains(ev.cycles[f.Name], name):
-				dependencyNeed.merge(f.Name, directNeeds[f.Name], f.Name+", which depends on it, has work")
+				dependencyNeed.merge(f.Name, directNeeds[f.Name], f.Name+", which depends on it, is active")
 			case directNeeds[f.Name].cause == "":
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
 			default:
-				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, has work")
+				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is active")
 			}
 			if f.ExistingReplicas > 0 && !slices.Contains(ev.cycles[f.Name], name) {
 				dependencyNeed.dependentWithReplicas = f.Name
@@ -237,19 +242,19 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 		// is not a function, so it is not waited for here.
 		case strings.HasPrefix(strings.ToLower(name), "processes:"):
 		case !known:
-			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
+			warnings = append(warnings, "DependsOn lists "+name+", which is not a known function and is treated as ready")
 		case slices.Contains(ev.cycles[f.Name], name):
 			warnings = append(warnings,
-				"DependsOn is a cycle ("+strings.Join(ev.cycles[f.Name], ", ")+"): the order of start among them is ignored")
+				"DependsOn has a cycle ("+strings.Join(ev.cycles[f.Name], ", ")+"), so these functions start in any order")
 		case dep.Paused:
 			warnings = append(warnings,
-				"DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
+				"DependsOn lists "+name+", which is paused: this function cannot start until that one is resumed")
 			unready = append(unready, name)
 		case dep.HasInvalidConfig:
-			warnings = append(warnings, "DependsOn names "+name+", which is broken: it counts as ready")
+			warnings = append(warnings, "DependsOn lists "+name+", which has invalid annotations and is treated as ready")
 		case dep.ExitedSuccessfully:
 		case dep.StoppedByUser && dep.RequestedReplicas == 0:
-			warnings = append(warnings, "DependsOn names "+name+", which its user stopped: start it again, or wake it")
+			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, or wake it")
 			unready = append(unready, name)
 		case dep.ReadyReplicas < ev.readyThreshold(dep):
 			unready = append(unready, name)

@@ -18,7 +18,7 @@ const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-al
 func decidePaused(f *Function) Decision {
 	d := Decision{
 		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it",
-		WhatWouldChangeIt: "slimfaas resume " + f.Name,
+		WhatWouldChangeIt: "stays at 0 replicas until you run: slimfaas resume " + f.Name,
 	}
 	if f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange

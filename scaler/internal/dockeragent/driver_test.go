@@ -217,7 +217,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 		env.engine.api().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
 	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.DesiredReplicas == 1 && len(w.Replicas) == 1 &&
-			strings.Contains(w.Replicas[0].NotReadyReason, "exit code 1") &&
+			strings.Contains(w.Replicas[0].NotReadyReason, "exited with code 1") &&
 			strings.Contains(w.Replicas[0].NotReadyReason, "crash 2")
 	})
 	if w.Replicas[0].Phase != orchestrator.Pending {
@@ -421,7 +421,7 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
 	for name, wantDetail := range map[string]string{
-		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "answered 404", "unhealthy": "no such file",
+		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "returned 404", "unhealthy": "no such file",
 		"crashes": "docker logs crashes-",
 	} {
 		mustWake(t, scaler, name)

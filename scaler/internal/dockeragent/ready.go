@@ -152,8 +152,8 @@ func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, 
 // explainProbeError describes a failed probe to the user, with a fix for the common causes.
 func (info *containerInfo) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return fmt.Sprintf(`nothing takes connections on its port %d: if it listens on another, add to its labels: %s; `+
-			`if it listens on 127.0.0.1 only, let it listen on 0.0.0.0`,
+		return fmt.Sprintf("nothing accepts connections on port %d: if the application listens on another port, "+
+			"add the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0",
 			info.port, function.PortAnnotationExample(info.port))
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {

@@ -135,7 +135,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable
 	}) {
-		return next, Publish, "the table"
+		return next, Publish, "the function table to be published"
 	}
 	waitingFor, edgeListIsFresh := next.findStoppable(d, in)
 	switch {
@@ -144,7 +144,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	case in.ScaleDownBlocker != "":
 		return next, Wait, in.ScaleDownBlocker
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
-		return next, RereadEdgeList, "a fresh list of the live edges"
+		return next, RereadEdgeList, "an updated list of edges"
 	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
 		return next, Stop, waitingFor
 	}

@@ -76,14 +76,14 @@ func (s *script) step(wantAction drain.Action, wantWaitingFor string, victims ..
 func TestDrainToZeroWaitsForEveryEdge(t *testing.T) {
 	t.Parallel()
 	newScript(t, 1).setTarget(0).
-		step(drain.Publish, "the table", victim(0)).
+		step(drain.Publish, "the function table", victim(0)).
 		step(drain.Wait, "edge-0 to stop routing", victim(0)).
 		edgeReports("edge-0", victim(0), 0).
 		step(drain.Wait, "edge-1 to stop routing", victim(0)).
 		edgeReports("edge-1", victim(0), 2).
 		step(drain.Wait, "2 open on fn-hello-0 at edge-1", victim(0)).
 		edgeReports("edge-1", victim(0), 0).
-		step(drain.RereadEdgeList, "live edges", victim(0)).
+		step(drain.RereadEdgeList, "list of edges", victim(0)).
 		rereadEdgeList().
 		step(drain.Stop, "", victim(0))
 }
@@ -210,7 +210,7 @@ func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
-	s.step(drain.RereadEdgeList, "live edges", victim(1), victim(2), victim(3)).rereadEdgeList().
+	s.step(drain.RereadEdgeList, "list of edges", victim(1), victim(2), victim(3)).rereadEdgeList().
 		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(2, victim(1), victim(3)).
 		advanceClock(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
 	s.in.Replicas[0].OpenCalls = 3 // the remaining replica is busy too

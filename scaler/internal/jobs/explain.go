@@ -76,11 +76,11 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	e.Running, e.Queued = len(running), len(queued)
 	switch {
 	case len(queued) > 0 && queued[0].Reason != "":
-		e.Reason = fmt.Sprintf("the oldest of %d runs waits: %s", len(queued), queued[0].Reason)
+		e.Reason = fmt.Sprintf("the oldest of %d queued runs is waiting: %s", len(queued), queued[0].Reason)
 	case len(running)+len(queued) > 0:
-		e.Reason = "no run waits for anything"
+		e.Reason = "no run is waiting"
 	default:
-		e.Reason = "nobody has asked for a run, and none is due"
+		e.Reason = "no run is queued or due"
 	}
 	e.Runs = append(e.Runs,
 		slices.Concat(running[:min(len(running), maxExplainedRuns)], queued[:min(len(queued), maxExplainedRuns)])...)

@@ -151,20 +151,20 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 	backoff, inBackoff := in.ImageBackoffs[image]
 	switch {
 	case !isConfigured:
-		p.WaitReasons[run.Name] = "there is no configuration of the job any more"
+		p.WaitReasons[run.Name] = "the job's configuration no longer exists"
 	case p.blockedBy[run.Job] != "": // later runs of a job do not overtake earlier ones
-		p.WaitReasons[run.Name] = "the run before it waits: " + p.blockedBy[run.Job]
+		p.WaitReasons[run.Name] = "an earlier run is waiting: " + p.blockedBy[run.Job]
 	case slotsUsed[run.Job] >= configuration.NumberParallelJob:
-		p.WaitReasons[run.Name] = "as many runs as NumberParallelJob allows have not ended"
+		p.WaitReasons[run.Name] = "the job has reached its NumberParallelJob limit"
 	case inBackoff && in.Now.Before(backoff.RetryAt):
-		p.WaitReasons[run.Name] = "its image cannot be had: " + backoff.LastError
+		p.WaitReasons[run.Name] = "its image is unavailable: " + backoff.LastError
 		p.recheckAt(backoff.RetryAt)
 	case inBackoff && imagesInUse[image]:
-		p.WaitReasons[run.Name] = "another run tries to get its image: " + backoff.LastError
+		p.WaitReasons[run.Name] = "another run is retrying the image pull: " + backoff.LastError
 	default:
 		for _, function := range run.Spec.DependsOn {
 			if !in.IsFunctionReady(function) {
-				p.WaitReasons[run.Name] = "it waits for the function " + function
+				p.WaitReasons[run.Name] = "it is waiting for the function " + function
 			}
 		}
 		p.addWakes(run.Spec.DependsOn)

@@ -161,7 +161,7 @@ func (p *Publisher) PruneDeletions(now time.Time, maxAge time.Duration) {
 }
 
 // ErrNotLeading is returned by Pages on a scaler that does not lead.
-var ErrNotLeading = errors.New("this scaler does not lead")
+var ErrNotLeading = errors.New("this scaler is not the leader")
 
 // Pages returns a consistent snapshot of the records newer than afterVersion, in pages. The first page
 // carries the digest.

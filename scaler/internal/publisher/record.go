@@ -3,7 +3,6 @@
 package publisher
 
 import (
-	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -24,7 +23,7 @@ func BuildRecord(
 		// calls.
 		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)),
 		Problems: f.ConfigErrors, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
-		Idle:                  reason == decide.ReasonIdle,
+		Idle:                  reason == function.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,

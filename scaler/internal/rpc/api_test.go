@@ -51,7 +51,7 @@ func TestPull(t *testing.T) {
 		table.requestedSince.GetEpoch() != 3 {
 		t.Errorf("%d records, since %v, %v", recordCount, table.requestedSince, err)
 	}
-	if _, err := pullTable(t, &fakeTable{err: errors.New("this scaler does not lead")},
+	if _, err := pullTable(t, &fakeTable{err: errors.New("this scaler is not the leader")},
 		"queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("not leading: %v", err)
 	}

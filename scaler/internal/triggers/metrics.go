@@ -21,6 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // maxScrapesPerFunction limits how many replicas of one function are scraped at once.
@@ -202,7 +203,7 @@ func (j *scrapeJob) scrapeAll(
 	for i, target := range endpoints {
 		if errs[i] != nil {
 			failedCount++
-			j.scrapeProblem = fmt.Sprintf("%s does not say its metrics: %v", target.targetName, errs[i])
+			j.scrapeProblem = fmt.Sprintf("cannot scrape %s: %v", target.targetName, errs[i])
 			continue
 		}
 		if now.Sub(j.lastSuccessAt[target.targetName]) > maxGap {
@@ -211,7 +212,7 @@ func (j *scrapeJob) scrapeAll(
 		j.lastSuccessAt[target.targetName] = now
 	}
 	if failedCount > 1 {
-		j.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s",
+		j.scrapeProblem = fmt.Sprintf("%d of %d replicas cannot be scraped. %s",
 			failedCount, len(endpoints), j.scrapeProblem)
 	}
 	for targetName, successAt := range j.lastSuccessAt {
@@ -261,8 +262,9 @@ func (j *scrapeJob) incompleteReason(now time.Time, q *query, isExternalSource b
 	}
 	for targetName, firstSuccessAt := range j.firstSuccessAt {
 		if now.Sub(firstSuccessAt) < q.maxRange && (q.needsScrape || isExternalSource || targetName == "") {
-			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s",
-				q.maxRange, cmp.Or(targetName, "SlimFaas"), now.Sub(firstSuccessAt).Round(time.Second))
+			return fmt.Sprintf("the query's range is %s, but %s has been scraped for only %s",
+				typed.FormatDuration(q.maxRange), cmp.Or(targetName, "SlimFaas"),
+				typed.FormatDuration(now.Sub(firstSuccessAt).Round(time.Second)))
 		}
 	}
 	return ""
@@ -299,12 +301,11 @@ func (m *functionMetrics) evaluateTriggers(
 func replicaEndpoints(f *workload.Function, useReplicaPort bool) (endpoints []endpoint, noEndpointsReason string) {
 	annotation := func(name string) string { return strings.TrimSpace(f.Annotations["prometheus.io/"+name]) }
 	if !slices.Contains([]string{"true", "1", "yes"}, strings.ToLower(annotation("scrape"))) {
-		return nil, `its pods are not asked for metrics: write the annotations prometheus.io/scrape: ` +
-			`"true" and prometheus.io/port`
+		return nil, `its pods are not scraped: add the annotations prometheus.io/scrape: "true" and prometheus.io/port`
 	}
 	port, err := strconv.ParseUint(annotation("port"), 10, 16)
 	if !useReplicaPort && (err != nil || port == 0) {
-		return nil, "its annotation prometheus.io/port is no port"
+		return nil, "its annotation prometheus.io/port is not a valid port"
 	}
 	path := "/" + strings.TrimPrefix(cmp.Or(annotation("path"), "/metrics"), "/")
 	for i := range f.Replicas {

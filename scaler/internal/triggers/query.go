@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 const (
@@ -56,14 +58,14 @@ func compileQuery(text, function, namespace string) (*query, error) {
 	if err != nil {
 		// SlimFaas for .NET accepts max(a, b), but PromQL does not.
 		if strings.Contains(err.Error(), "for aggregate expression provided, expected 1, got") {
-			return nil, fmt.Errorf("%w: write one trigger for each of them, the one that asks for most counts", err)
+			return nil, fmt.Errorf("%w: use one trigger for each expression; the one that requires the most replicas wins", err)
 		}
 		return nil, err
 	}
 	switch expr.Type() {
 	case parser.ValueTypeVector, parser.ValueTypeScalar:
 	default:
-		return nil, fmt.Errorf("the query is a %s and no number: a range goes into a function, such as rate(…[1m])",
+		return nil, fmt.Errorf("the query returns a %s, not a number: wrap a range in a function, such as rate(…[1m])",
 			parser.DocumentedType(expr.Type()))
 	}
 	q := &query{}
@@ -80,7 +82,8 @@ func compileQuery(text, function, namespace string) (*query, error) {
 		return nil
 	})
 	if q.maxRange > maxQueryRange {
-		return nil, fmt.Errorf("the query looks back %s, and %s is the most", q.maxRange, maxQueryRange)
+		return nil, fmt.Errorf("the query's range is %s, but the maximum is %s",
+			typed.FormatDuration(q.maxRange), typed.FormatDuration(maxQueryRange))
 	}
 	q.text = reduceToNumber(expr).String()
 	return q, nil
@@ -144,7 +147,7 @@ func reduceToNumber(expr parser.Expr) parser.Expr {
 }
 
 // errNoData is returned for a query with an empty result.
-var errNoData = errors.New("the query finds no data")
+var errNoData = errors.New("the query returned no data")
 
 var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", queryTimeout)
 

@@ -161,9 +161,9 @@ func TestInvalidQueryErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		``: "empty", `sum(rate(x[1m])))`: "unexpected", `sum(rate(x[1m])`: "unclosed", `rate(x[1m]) +`: "unexpected end",
 		`x{a="b`:      "unterminated",
-		`rate(x[1x])`: "duration", `rate(x[])`: "duration", `x[1m]`: "a range goes into a function",
+		`rate(x[1x])`: "duration", `rate(x[])`: "duration", `x[1m]`: "wrap a range in a function",
 		`max(a, b)`:   "one trigger for each",
-		`rate(x[2d])`: "looks back", `rate(x)`: "range vector",
+		`rate(x[2d])`: "but the maximum is", `rate(x)`: "range vector",
 	} {
 		if _, err := compileQuery(text, "f", "d"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want … %s …", text, err, want)
@@ -208,7 +208,7 @@ func (e endlessReader) Read(p []byte) (int, error) {
 
 func TestScrapeSizeIsLimited(t *testing.T) {
 	t.Parallel()
-	for line, want := range map[string]string{"m 1\n": "more than 8388608 bytes", "m": "a line of more than 65536 bytes"} {
+	for line, want := range map[string]string{"m 1\n": "larger than 8388608 bytes", "m": "a line of more than 65536 bytes"} {
 		if _, err := (selectors{}).filterLines(endlessReader{line}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", line, err, want)
 		}

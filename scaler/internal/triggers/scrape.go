@@ -55,9 +55,11 @@ func checkScrapeAddress(address string, allowLoopback bool) error {
 	ip := addrPort.Addr().Unmap()
 	switch {
 	case ip.IsLinkLocalUnicast(), ip.IsMulticast(), ip == netip.MustParseAddr("fd00:ec2::254"):
-		return fmt.Errorf("metrics are not read from %s, which is a link-local address: name the Service or the pod", ip)
+		return fmt.Errorf("refusing to scrape %s, which is a link-local address: use the address of the Service or the pod",
+			ip)
 	case (ip.IsLoopback() || ip.IsUnspecified()) && !allowLoopback:
-		return fmt.Errorf("metrics are not read from %s, which is the scaler's own machine: name the Service or the pod", ip)
+		return fmt.Errorf("refusing to scrape %s, which is the scaler's own host: use the address of the Service or the pod",
+			ip)
 	}
 	return nil
 }
@@ -73,7 +75,7 @@ type endpoint struct {
 func scrape(ctx context.Context, client *http.Client, target endpoint, neededSeries selectors) ([]sample, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.url, http.NoBody)
 	if err != nil {
-		return nil, newScrapeError("invalid_url", "its address cannot be read")
+		return nil, newScrapeError("invalid_url", "its URL is invalid")
 	}
 	request.Header.Set("Accept", "text/plain;version=0.0.4;q=1,*/*;q=0.1")
 	request.Header.Set("User-Agent", "SlimFaas")
@@ -85,9 +87,9 @@ func scrape(ctx context.Context, client *http.Client, target endpoint, neededSer
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
 		return nil, newScrapeError("http_status",
-			"it answers %d, and redirects are not followed: write the address that it names", response.StatusCode)
+			"it responded with %d, and redirects are not followed: use the URL that it redirects to", response.StatusCode)
 	case response.StatusCode != http.StatusOK:
-		return nil, newScrapeError("http_status", "it answers %d", response.StatusCode)
+		return nil, newScrapeError("http_status", "it responded with %d", response.StatusCode)
 	}
 	text, err := neededSeries.filterLines(response.Body)
 	if err != nil {
@@ -150,7 +152,7 @@ func newScrapeError(reason, format string, values ...any) error {
 func redactURL(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		return newScrapeError("timeout", "it did not answer in time")
+		return newScrapeError("timeout", "the scrape timed out")
 	}
 	for inner := errors.Unwrap(err); inner != nil; inner = errors.Unwrap(err) {
 		err = inner
@@ -209,9 +211,9 @@ func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 		case errors.Is(err, bufio.ErrBufferFull):
 			return nil, newScrapeError("response_too_large", "it has a line of more than %d bytes", maxLineBytes)
 		case totalBytes > maxBodyBytes:
-			return nil, newScrapeError("response_too_large", "it has more than %d bytes", maxBodyBytes)
+			return nil, newScrapeError("response_too_large", "the response is larger than %d bytes", maxBodyBytes)
 		case errors.Is(err, io.EOF) && len(line) > 0:
-			return nil, newScrapeError("parse", "it ends in the middle of a line")
+			return nil, newScrapeError("parse", "the response ends in the middle of a line")
 		case errors.Is(err, io.EOF):
 			return selectedLines, nil
 		case err != nil:
@@ -242,7 +244,7 @@ func parseSamples(text []byte, contentType string, target endpoint, neededSeries
 			return samples, nil
 		}
 		if err != nil {
-			return nil, newScrapeError("parse", "it cannot be read: %v", err)
+			return nil, newScrapeError("parse", "the response cannot be parsed: %v", err)
 		}
 		if entry != textparse.EntrySeries {
 			continue
@@ -258,7 +260,7 @@ func parseSamples(text []byte, contentType string, target endpoint, neededSeries
 			continue
 		}
 		if len(samples) == maxSeries {
-			return nil, newScrapeError("response_too_large", "more than %d of its series are asked for", maxSeries)
+			return nil, newScrapeError("response_too_large", "the queries select more than %d of its series", maxSeries)
 		}
 		samples = append(samples, sample{key: string(key), labels: func() labels.Labels {
 			return seriesLabels

@@ -31,7 +31,7 @@ const (
 var errTooManySamples = fmt.Errorf("the query reads more than %d samples: use a shorter range, or fewer series",
 	maxSamples)
 
-var errStoreFull = errors.New("there are too many series: let the query ask for fewer, by name and by label")
+var errStoreFull = errors.New("too many series: narrow the query by metric name and labels")
 
 // point is one stored value of a series.
 type point struct {

@@ -303,15 +303,15 @@ func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale)
 	unknownReason := ""
 	switch {
 	case f == nil || f.readings == nil:
-		unknownReason = "its metrics have not been read yet"
+		unknownReason = "its metrics have not been scraped yet"
 	case now.After(f.readingsExpireAt):
-		unknownReason = "its metrics could not be read in time"
+		unknownReason = "its metrics could not be scraped in time"
 	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.TriggerReading, trigger function.Trigger) bool {
 		return r.Trigger == trigger
 	}):
 		return f.readings
 	default:
-		unknownReason = "it has changed, and was not answered since"
+		unknownReason = "it has changed and has not been evaluated yet"
 	}
 	readings := make([]scale.TriggerReading, len(scaling.Triggers))
 	for i, trigger := range scaling.Triggers {

@@ -169,7 +169,7 @@ func TestReplicaMetricsAreSummed(t *testing.T) {
 	})
 	secondFails.Store(true)
 	fx.waitForReading("f", "the failing replica is named", func(r scale.TriggerReading) bool {
-		return r.UnknownReason == "" && strings.Contains(r.IncompleteReason, "f-1 does not say its metrics: it answers 500")
+		return r.UnknownReason == "" && strings.Contains(r.IncompleteReason, "cannot scrape f-1: it responded with 500")
 	})
 	fx.setFunction("f", `{`+scrapeEverySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
 	fx.waitForReading("f", "a sleeping function has no value", func(r scale.TriggerReading) bool {
@@ -230,19 +230,19 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 					return
 				}
 			}
-		}, "m", "does not say its metrics"},
+		}, "m", "cannot scrape"},
 		"an endless line": {respondWith("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m",
 			"a line of more than 65536 bytes"},
 		"a redirect": {http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, "m",
 			"redirects are not followed"},
 		"a truncated response": {respondWith("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
-		"nonsense":             {respondWith("m one\n"), "m", "cannot be read"},
+		"nonsense":             {respondWith("m one\n"), "m", "cannot be parsed"},
 		"too many series": {func(rw http.ResponseWriter, _ *http.Request) {
 			writeSeries(rw, 10_001)
 		}, "m", "more than 10000 of its series"},
 		"it hangs": {func(_ http.ResponseWriter, r *http.Request) {
 			<-r.Context().Done()
-		}, "m", "did not answer in time"},
+		}, "m", "timed out"},
 		"an invalid query": {respondWith("m 1\n"), "sum(", "parse error"},
 		"no such metric":   {respondWith("m 1\n"), "missing", "no data"},
 		"division by zero": {respondWith("m 1\n"), "m / 0", ""},
@@ -335,7 +335,7 @@ func TestLoopbackIsNotScraped(t *testing.T) {
 		fx.setFunction(name, `{`+scrapeEverySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
 		fx.waitForReading(name, host, func(r scale.TriggerReading) bool {
-			return strings.Contains(r.UnknownReason, "metrics are not read from")
+			return strings.Contains(r.UnknownReason, "refusing to scrape")
 		})
 	}
 }

@@ -51,9 +51,9 @@ func (r HostRules) refusalReason(namespace, host string) string {
 	}
 	switch {
 	case conflictingRule != "":
-		return "the operator gave " + conflictingRule + " (SCALER_HOSTS)"
+		return "SCALER_HOSTS assigns " + conflictingRule
 	case hasOwnRules:
-		return "it is none of those that the operator gave to the namespace " + namespace + " (SCALER_HOSTS)"
+		return "SCALER_HOSTS does not assign it to the namespace " + namespace
 	}
 	return ""
 }

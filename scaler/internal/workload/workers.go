@@ -120,7 +120,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		Workload: orchestrator.Workload{
 			Key: wire.KindWorker + "/" + record.GetName(), Name: record.GetName(), Kind: wire.KindWorker,
 			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), DesiredReplicas: len(workers),
-			ExternallyManaged: true, ManagedBy: "workers, which dial in",
+			ExternallyManaged: true, ManagedBy: "WebSocket workers",
 		},
 		FirstSeenAt: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
 	}
@@ -143,7 +143,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 			Worker: &orchestrator.Worker{EdgeAddress: w.GetEdge(), Session: w.GetSession()},
 		}
 		if w.GetSilent() {
-			r.Phase, r.NotReadyReason = orchestrator.NotReady, "the worker answers no ping"
+			r.Phase, r.NotReadyReason = orchestrator.NotReady, "the worker does not respond to pings"
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}

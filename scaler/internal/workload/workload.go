@@ -73,7 +73,7 @@ func (f *Function) ExistingReplicas() int {
 func (f *Function) SchedulingFailure() string {
 	for i := range f.Replicas {
 		if f.Replicas[i].Unschedulable {
-			return cmp.Or(f.Replicas[i].NotReadyReason, "it cannot be placed")
+			return cmp.Or(f.Replicas[i].NotReadyReason, "it cannot be scheduled")
 		}
 	}
 	return ""
@@ -180,7 +180,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 		}
 		withWarning := *winner
 		withWarning.Warnings = append(slices.Clone(winner.Warnings),
-			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first of a name counts")
+			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first workload with a name takes precedence")
 		snapshot.Functions[fn.Name] = &withWarning
 	}
 	s.addWorkerFunctions(snapshot.Functions)

@@ -34,7 +34,7 @@ metadata:
   name: nightly
   annotations: {SlimFaas/Job: "true", SlimFaas/Schedule: x}
 `, "1 1", []string{
-			`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: SlimFaas/ReplicaMin is not known",
+			`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: unknown annotation SlimFaas/ReplicaMin",
 			"17: nightly: warning: SlimFaas/Schedule is no annotation of a job",
 		}},
 		"a compose file": {`
@@ -53,9 +53,9 @@ services:
     labels: {SlimFaas/DependsOn: x, other: y}
 `, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored",
 			"14: db: warning: it has SlimFaas annotations and is no function: SlimFaas/Function: \"true\" is missing",
-			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" is neither`,
-			"is no function: slimfaas/function has to be written SlimFaas/Function",
-			"9: two: warning: slimfaas/function is not known",
+			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" must be`,
+			"is no function: slimfaas/function must be spelled SlimFaas/Function",
+			"9: two: warning: unknown annotation slimfaas/function",
 			`three: warning: it has SlimFaas annotations and is no function: SlimFaas/Function is "no"`}},
 		"values of the chart": {`
 jobs: "false"

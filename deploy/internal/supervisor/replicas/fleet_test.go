@@ -364,7 +364,7 @@ func TestCrashDetailQuotesLastOutputLine(t *testing.T) {
 	})
 	fixture.waitFor("a crash", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
 	if detail := fixture.state.Replicas[0].Detail; !strings.HasPrefix(detail,
-		`exit status 3 after "no such book"; crash `) {
+		`exit status 3, last error: "no such book"; crash `) {
 		t.Errorf("the reason is %q", detail)
 	}
 }

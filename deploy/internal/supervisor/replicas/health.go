@@ -134,7 +134,7 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 	case err == nil || h.wasEverReady || now.Sub(h.notReadySince) < problemReportDelay:
 		return ""
 	case probe.IsNotFound(err):
-		return err.Error() + ": name a path that answers in health.path"
+		return err.Error() + ": set health.path to a path that returns 200"
 	case h.check.Path != "" &&
 		(errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
 		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"

@@ -77,7 +77,7 @@ const startPublishDelay = 50 * time.Millisecond
 const pollsPerFullScan = 5
 
 // errNotListening means that the process has no socket that could be dialed.
-var errNotListening = fmt.Errorf("it listens nowhere yet: %w", syscall.ECONNREFUSED)
+var errNotListening = fmt.Errorf("it is not listening yet: %w", syscall.ECONNREFUSED)
 
 // run monitors the process until it exits, is asked to stop, times out, or runs into a port conflict.
 func (m *monitor) run() monitorResult {
@@ -222,7 +222,7 @@ func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err e
 	m.undoNonHTTPDetection()
 	m.host, m.port, m.portReason, m.addressPublished = host, port, "", false
 	if m.listeners != nil && m.portSelector.annotationPort == 0 && port != m.portSelector.envPort {
-		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.portSelector.envPort)
+		m.portReason = fmt.Sprintf("detected; the application ignores PORT=%d", m.portSelector.envPort)
 		if port != m.portSelector.portAtLastStart {
 			m.fleet.opts.Log.Info("function ignores PORT; using the port it listens on", "fn", m.workload.fn.Name, "port", port)
 		}
@@ -372,7 +372,7 @@ func (m *monitor) reportStartProblem(now time.Time, err error) {
 // problemNoPort is the problem of a process that does not listen yet. Many need seconds for that, so it is
 // logged only after slowStartThreshold.
 const (
-	problemNoPort      = "it listens on no port yet"
+	problemNoPort      = "it is not listening on any port yet"
 	slowStartThreshold = 10 * time.Second
 )
 
@@ -409,7 +409,7 @@ func (m *monitor) diagnoseNoPort(now time.Time) string {
 		m.noPortDiagnosis = conflict.String()
 	} else if m.portSelector.annotationPort != 0 && len(openPorts) > 0 {
 		m.noPortDiagnosis = fmt.Sprintf(
-			"it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
+			"it listens on port %s, not on port %d as set in %s: correct or remove that annotation",
 			strings.Join(openPorts, " and "), m.portSelector.annotationPort, function.AnnotationPort)
 	}
 	return m.noPortDiagnosis

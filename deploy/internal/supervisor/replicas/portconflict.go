@@ -67,10 +67,10 @@ type portConflict struct {
 
 func (conflict portConflict) String() string {
 	if conflict.heldBySameFunction {
-		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: "+
-			"let the application listen on the port in PORT", conflict.port, conflict.holderDescription)
+		return fmt.Sprintf("only one replica can run, because each needs port %d, which is in use by %s: "+
+			"make the application listen on $PORT", conflict.port, conflict.holderDescription)
 	}
-	return fmt.Sprintf("port %d is taken by %s", conflict.port, conflict.holderDescription)
+	return fmt.Sprintf("port %d is in use by %s", conflict.port, conflict.holderDescription)
 }
 
 // detectConflict checks whether the output of a function's process points to a port that another process
@@ -117,7 +117,7 @@ func (f *Fleet) soleHardcodedPort() (port int) {
 func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portConflict {
 	pid, name := ports.FindOwner(socket)
 	if pid == 0 {
-		return portConflict{port: socket.Port, holderDescription: "a program of another user"}
+		return portConflict{port: socket.Port, holderDescription: "a process of another user"}
 	}
 	conflict := portConflict{port: socket.Port, holderDescription: fmt.Sprintf("%s (pid %d)", name, pid)}
 	// A supervised process carries its stack's state directory and its own name, such as fn-shop-0.

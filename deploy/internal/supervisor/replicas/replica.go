@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -53,9 +54,9 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		}
 		crashCount = backoff.NextCrashCount(crashCount, uptime)
 		restartDelay := backoff.Delay(crashCount)
-		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashCount, restartDelay)
+		detail := fmt.Sprintf("%s; crash %d, restarting in %v", outcome.reason, crashCount, typed.FormatDuration(restartDelay))
 		if f.opts.NoRestart {
-			detail = outcome.reason + "; stays dead (--no-restart)"
+			detail = outcome.reason + "; not restarted (--no-restart)"
 		}
 		f.opts.Log.Warn("replica is down", "fn", w.fn.Name, "replica", r.name, "reason", detail)
 		f.updateReplica(w, r, func(status *wire.LocalReplica) {
@@ -148,16 +149,16 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	}
 	reason := p.ExitDescription()
 	if errorLine := printable.ErrorLine(string(output), maxReasonBytes); errorLine != "" {
-		reason += fmt.Sprintf(" after %q", errorLine)
+		reason += fmt.Sprintf(", last error: %q", errorLine)
 	}
 	return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
 }
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
 func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
-	reason := fmt.Sprintf("start timed out: not ready for %v", timeout)
+	reason := fmt.Sprintf("start timed out: not ready for %v", typed.FormatDuration(timeout))
 	if wasReady {
-		reason = fmt.Sprintf("health check failed: not ready for %v", timeout)
+		reason = fmt.Sprintf("health check failed: not ready for %v", typed.FormatDuration(timeout))
 	}
 	if lastProbeProblem != "" {
 		reason += ": " + lastProbeProblem

@@ -141,7 +141,7 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 	if isScaleUp && desired <= allowed || !isScaleUp && desired >= allowed {
 		return desired
 	}
-	format := "%d wanted, %d allowed"
+	format := "%d desired, %d allowed"
 	for _, change := range h.changes { // more is allowed once the oldest change leaves the period
 		if end := change.At.Add(seconds(chosenPolicy.PeriodSeconds)); end.After(in.Now) {
 			format += ", more at " + end.UTC().Format(time.TimeOnly)

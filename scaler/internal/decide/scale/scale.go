@@ -145,10 +145,10 @@ func (h *History) evaluate(in Input) Decision {
 		d.RecommendedReplicas = replicas
 	case !allSignalsKnown && scaleDownReplicas < replicas:
 		d.RecommendedReplicas = replicas
-		d.addLimit("not everything is known", replicas, "what is missing may raise the number and never lowers it")
+		d.addLimit("incomplete metrics", replicas, "the function may scale up, but not down, while metrics are missing")
 	case in.Counts.WaitingForReplica > 0 && scaleDownReplicas < replicas:
 		d.RecommendedReplicas = replicas
-		d.addLimit("waiting calls", replicas, "%d calls wait for a replica", in.Counts.WaitingForReplica)
+		d.addLimit("waiting calls", replicas, "%d calls are waiting for a replica", in.Counts.WaitingForReplica)
 	default:
 		h.recordRecommendation(in.Now, scaleUpReplicas, scaleDownReplicas, in.Rules.Behavior)
 		replicas = h.applyStabilization(&d, in, scaleUpReplicas, scaleDownReplicas)
@@ -158,11 +158,11 @@ func (h *History) evaluate(in Input) Decision {
 	d.Replicas = replicas
 	switch {
 	case replicas > in.CurrentReplicas:
-		d.Reason = fmt.Sprintf("%s asks for %d replicas", topSignal, d.RecommendedReplicas)
+		d.Reason = fmt.Sprintf("%s requires %d replicas", topSignal, d.RecommendedReplicas)
 	case replicas < in.CurrentReplicas:
 		d.Reason = fmt.Sprintf("%d replicas are enough for its load", replicas)
 	default:
-		d.Reason = fmt.Sprintf("its load fits %d replicas", replicas)
+		d.Reason = fmt.Sprintf("%d replicas match its load", replicas)
 	}
 	if replicas != d.RecommendedReplicas && len(d.Limits) > 0 {
 		d.Reason += ", limited by " + d.Limits[len(d.Limits)-1].Name
@@ -183,7 +183,7 @@ func clampReplicas(d *Decision, in Input, replicas int) int {
 	}
 	if replicas < in.MinReplicas {
 		replicas = in.MinReplicas
-		d.addLimit("ReplicasAtStart", replicas, "while it is awake it has at least %d", replicas)
+		d.addLimit("ReplicasAtStart", replicas, "an awake function has at least %d", replicas)
 	}
 	return replicas
 }

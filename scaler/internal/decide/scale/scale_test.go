@@ -335,7 +335,7 @@ func TestQueueSeconds(t *testing.T) {
 	f.counts.Queued = 100_000
 	f.decide()
 	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 10 ||
-		!strings.Contains(formula, "NumberParallelRequest lets 100 run") {
+		!strings.Contains(formula, "NumberParallelRequest allows 100 at a time") {
 		t.Errorf("%d replicas, want 10: %s", f.replicas, formula)
 	}
 }

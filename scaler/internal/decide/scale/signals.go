@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 const (
@@ -81,16 +82,17 @@ func (l load) neededConcurrency() float64 {
 func (l load) describeConcurrency() string {
 	switch {
 	case l.meanCallSeconds == 0 && float64(l.currentCalls) > l.meanOpenCalls:
-		return fmt.Sprintf("%d calls are open or wait, and none has ended yet", l.currentCalls)
+		return fmt.Sprintf("%d calls are in flight or waiting, and none has finished yet", l.currentCalls)
 	case l.callsPerSecond*l.meanCallSeconds > l.meanOpenCalls:
 		return fmt.Sprintf("%.4g calls/s × %.3g s", l.callsPerSecond, l.meanCallSeconds)
 	default:
-		return fmt.Sprintf("%.4g calls open on average over %s", l.meanOpenCalls, l.window.Round(time.Second))
+		return fmt.Sprintf("%.4g calls in flight on average over %s", l.meanOpenCalls,
+			typed.FormatDuration(l.window.Round(time.Second)))
 	}
 }
 
 func (l load) describeRate() string {
-	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond, l.window.Round(time.Second))
+	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond, typed.FormatDuration(l.window.Round(time.Second)))
 }
 
 // measureLoad computes the load from one kind of call. countersOf and waitingOf extract that kind's counters
@@ -116,7 +118,7 @@ func (h *History) measureLoad(
 	windowStart := h.sampleBefore(window)
 	observedTime := h.latestSample.at.Sub(windowStart.at)
 	if observedTime < window || h.latestSample.at.Sub(h.lastIncompleteAt) < window {
-		l.unknownReason = "its calls have not been counted for long enough"
+		l.unknownReason = "not enough call data yet"
 	}
 	if observedTime < minObservation {
 		return l
@@ -193,7 +195,7 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 		neededConcurrency = limit
 		describeUnlimited := describe
 		describe = func() string {
-			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,",
+			return fmt.Sprintf("%s, of which NumberParallelRequest allows %d at a time,",
 				describeUnlimited(), in.MaxAsyncCalls)
 		}
 	}
@@ -205,7 +207,8 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 		s.ScaleDownFloor = max(s.ScaleDownFloor, in.CurrentReplicas)
 		formula := s.Formula
 		s.Formula = func() string {
-			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(), oldestAge.Round(time.Second))
+			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(),
+				typed.FormatDuration(oldestAge.Round(time.Second)))
 		}
 	}
 	return s
@@ -251,7 +254,8 @@ func triggerSignal(in Input, r TriggerReading) Signal {
 	// Ignore an absurd value. Scaling towards it would take all capacity from the other functions.
 	if s.Replicas >= maxRecommendation {
 		s.Replicas = 0
-		s.UnknownReason = fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
+		s.UnknownReason = fmt.Sprintf("its value is %.4g, which would require more than %d replicas",
+			r.Value, maxRecommendation)
 		s.Formula = func() string { return "" }
 		return s
 	}

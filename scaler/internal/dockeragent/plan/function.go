@@ -538,7 +538,7 @@ func (ctr *trackedContainer) waitingReason() string {
 	case ctr.lastError != "":
 		return ctr.lastError
 	case ctr.Status == Restarting, ctr.stopCause == CauseCrash:
-		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why",
+		return fmt.Sprintf("it exited with code %d and is being restarted; crash %d; see docker logs %s",
 			ctr.ExitCode, max(ctr.crashCount, 1), ctr.Name)
 	}
 	return ""

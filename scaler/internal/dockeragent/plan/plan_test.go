@@ -287,7 +287,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	sim.startByUser("a").advance(time.Minute).expectReplicasAndActions(1)
 
 	sim = newSimulation(t).createAndStartByUser("a").exit("a", 1, false)
-	if replicas := sim.function.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
+	if replicas := sim.function.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exited with code 1") {
 		t.Errorf("%+v", replicas)
 	}
 	// the first crash waits only for a possible stop event

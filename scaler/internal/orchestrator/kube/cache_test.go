@@ -80,7 +80,7 @@ func TestNonFunctionIsNotPublished(t *testing.T) {
 	for range 2 { // the second time is a status update
 		cluster.putObject(testDeployment("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Function="perhaps" is neither`) {
+	if len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Function="perhaps" must be`) {
 		t.Errorf("warnings for an invalid SlimFaas/Function = %q", warnings)
 	}
 }

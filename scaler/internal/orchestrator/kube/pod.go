@@ -208,9 +208,9 @@ func podPhase(
 		return orchestrator.TerminatingOrFailed, "terminating", false
 	case pod.Status.Phase == corev1.PodFailed:
 		return orchestrator.TerminatingOrFailed, "failed: " + cmp.Or(pod.Status.Message, pod.Status.Reason,
-			"its containers ended"), false
+			"its containers exited"), false
 	case pod.Status.Phase == corev1.PodSucceeded:
-		return orchestrator.TerminatingOrFailed, "its containers ended", false
+		return orchestrator.TerminatingOrFailed, "its containers exited", false
 	}
 	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return orchestrator.Pending, fmt.Sprintf("%s: %s",
@@ -222,7 +222,7 @@ func podPhase(
 	switch {
 	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 ||
 		status.State.Terminated != nil):
-		return orchestrator.Pending, cmp.Or(detail, "its container ended and will be started again"), false
+		return orchestrator.Pending, cmp.Or(detail, "its container exited and will be restarted"), false
 	case pod.Status.PodIP == "":
 		return orchestrator.Pending, detail, false
 	}
@@ -262,9 +262,9 @@ func stuckReason(pod *corev1.Pod) string {
 			}
 			text := fmt.Sprintf("container %s: %s", status.Name, waiting.Reason)
 			if lastExit := status.LastTerminationState.Terminated; lastExit != nil {
-				text += fmt.Sprintf(" (it ended with exit code %d", lastExit.ExitCode)
+				text += fmt.Sprintf(" (it exited with code %d", lastExit.ExitCode)
 				if line := printable.ErrorLine(lastExit.Message, maxDetailBytes/2); line != "" {
-					text += " after " + strconv.Quote(line)
+					text += ", last error: " + strconv.Quote(line)
 				}
 				text += ")"
 			}

@@ -134,7 +134,7 @@ func TestPodPhase(t *testing.T) {
 					},
 				})
 			}), wantPhase: orchestrator.Pending,
-			wantDetail: `container side: CrashLoopBackOff (it ended with exit code 3 after "no such book"): back-off 10s`,
+			wantDetail: `container side: CrashLoopBackOff (it exited with code 3, last error: "no such book"): back-off 10s`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,0 +1,18 @@
+package function
+
+import "testing"
+
+// The inputs are spelled out because they are what other releases send and expect.
+func TestDisplayReason(t *testing.T) {
+	for reason, want := range map[string]string{
+		"it was active within its idle time": "idle, waiting for its idle timeout",
+		"it sleeps: nobody calls it":         "no recent calls",
+		"it sleeps: for a new reason":        "for a new reason",
+		"an operator paused it":              "an operator paused it",
+		"":                                   "",
+	} {
+		if got := DisplayReason(reason); got != want {
+			t.Errorf("DisplayReason(%q) = %q, want %q", reason, got, want)
+		}
+	}
+}

@@ -1,0 +1,15 @@
+package typed
+
+import (
+	"testing"
+	"time"
+)
+
+func TestFormatDuration(t *testing.T) {
+	for _, want := range []string{"0s", "250ms", "10s", "1m", "10m", "1m30s", "1h", "10h", "1h30m", "1h0m5s"} {
+		d, err := time.ParseDuration(want)
+		if got := FormatDuration(d); err != nil || got != want {
+			t.Errorf("FormatDuration(%v) = %q, want %q (%v)", d, got, want, err)
+		}
+	}
+}
