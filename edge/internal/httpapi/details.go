@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -88,8 +89,8 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 	defer cancel()
 	response, err := o.CallReader.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
 	if err != nil {
-		o.Log.Warn("reading a call", "call", id.String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
+		o.Log.Warn("reading an async call failed", "call", id.String(), "err", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not respond. Retry the request."))
 		return
 	}
 	call := response.GetCall()
@@ -104,7 +105,7 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 			request.GetHeaders(), request.GetBody(), "")
 		// A large body is stored separately from the request, so the call's size exceeds that of the request.
 		if call.GetSize() > uint64(len(raw)) {
-			details.Request.OmissionReason = "the body came in parts, and is not shown"
+			details.Request.OmissionReason = "the body was uploaded in parts and is not shown"
 		}
 		details.Method, details.Path = request.GetMethod(), joinPathAndQuery(request.GetPath(), request.GetQuery())
 	}
@@ -142,10 +143,10 @@ func newMessageJSON(startLine string, headers []*wire.Header, body []byte, omiss
 			}
 			body = body[:len(body)-1]
 		}
-		m.OmissionReason = fmt.Sprintf("this is the beginning of %d bytes", size)
+		m.OmissionReason = fmt.Sprintf("truncated; the full body is %d bytes", size)
 	}
 	if !utf8.Valid(body) {
-		m.OmissionReason = fmt.Sprintf("the body has %d bytes that are no text", size)
+		m.OmissionReason = fmt.Sprintf("binary body of %d bytes", size)
 		return m
 	}
 	m.Body = string(body)
@@ -161,14 +162,15 @@ func joinPathAndQuery(path, query string) string {
 
 // activityResponse is the response of /activity/{function}.
 type activityResponse struct {
-	Replicas      []replicaJSON `json:"Replicas"`
-	Subscriptions []string      `json:"Hears"`  // names of the events that the function subscribes to
-	EventAttempts []attemptJSON `json:"Events"` // recent, newest first; likewise CallAttempts
-	CallAttempts  []attemptJSON `json:"Calls"`
-	PublicAddress publicAddress `json:"Public"`
+	Replicas      []replicaJSON    `json:"Replicas"`
+	Subscriptions []string         `json:"Hears"`  // names of the events that the function subscribes to
+	EventAttempts []attemptJSON    `json:"Events"` // recent, newest first; likewise CallAttempts
+	CallAttempts  []attemptJSON    `json:"Calls"`
+	PublicAddress publicAddress    `json:"Public"`
+	Settings      functionSettings `json:"Settings"`
 }
 
-// serveActivity serves /activity/{function}: the function's replicas and its recent delivery attempts.
+// serveActivity serves /activity/{function}: the function's replicas, settings and recent delivery attempts.
 func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
@@ -178,7 +180,7 @@ func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Req
 		Replicas: localFunctionStateOf(f).Replicas, Subscriptions: []string{}, EventAttempts: []attemptJSON{},
 		CallAttempts: []attemptJSON{},
 	}
-	result.PublicAddress = a.publicAddressOf(f)
+	result.PublicAddress, result.Settings = a.publicAddressOf(f), settingsOf(f.Spec(), time.Now())
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}
