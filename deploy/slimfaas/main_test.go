@@ -38,7 +38,7 @@ func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, er
 func TestEveryCommandWithoutRunningStack(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("PATH", "") // neither docker nor kubectl
-	const notRunning = "no SlimFaas runs on this machine: start one with `slimfaas up`"
+	const notRunning = "SlimFaas is not running on this machine: start it with `slimfaas up`"
 	for _, c := range []struct {
 		args               string // a command line that has all required arguments
 		wantErrWithoutArgs string // empty if it needs no arguments
@@ -46,16 +46,16 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		wantStatus         int
 	}{
 		{"ls", "", notRunning, 1},
-		{"explain f", "name a function", notRunning, 1},
-		{"wake f", "name a function", notRunning, 1},
-		{"scale f 1", "name a function and a number of replicas", notRunning, 1},
-		{"call f", "name a function", notRunning, 1},
+		{"explain f", "specify a function", notRunning, 1},
+		{"wake f", "specify a function", notRunning, 1},
+		{"scale f 1", "specify a function and a replica count", notRunning, 1},
+		{"call f", "specify a function", notRunning, 1},
 		{"publish e", "name an event", notRunning, 1},
 		{"calls", "", notRunning, 1},
 		{"dead-letters list", "", notRunning, 1},
 		{"dead-letters redrive f", "name the function", notRunning, 1},
 		{"dead-letters purge f --all", "name the function", notRunning, 1},
-		{"run j", "name a job", notRunning, 1},
+		{"run j", "specify a job", notRunning, 1},
 		{"jobs", "", notRunning, 1},
 		{"cluster", "", notRunning, 1},
 		{"open", "", notRunning, 1},
@@ -65,14 +65,14 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		{"local validate", "", "slimfaas.local.yaml: cannot be read", 2},
 		{"local status", "", "no local stack runs here; start one with `slimfaas up`", 1},
 		{"init", "", "says how a web application starts", 2},
-		{"sleep f", "name a function", notRunning, 1},
-		{"stop f", "name a function", notRunning, 1},
-		{"restart f", "name a function", notRunning, 1},
+		{"sleep f", "specify a function", notRunning, 1},
+		{"stop f", "specify a function", notRunning, 1},
+		{"restart f", "specify a function", notRunning, 1},
 		{"status", "", notRunning, 1},
 		{"top", "", notRunning, 1},
 		{"deploy", "", "`slimfaas up` runs the application", 1},
 		{"up", "", "says how a web application starts", 2},
-		{"-n team ls", "", "-n needs kubectl", 1},
+		{"-n team ls", "", "-n requires kubectl", 1},
 	} {
 		words := strings.Fields(c.args)
 		status, out, err := runCLI(t, nil, words...)
@@ -147,7 +147,7 @@ func TestEdgeOnDefaultPortIsFound(t *testing.T) {
 	}))
 	defer other.Close()
 	if status, out, err := runCLI(t, other.Listener.Addr(), "ls"); status != 1 ||
-		!strings.Contains(err, "no SlimFaas runs") {
+		!strings.Contains(err, "SlimFaas is not running") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 }
@@ -212,7 +212,7 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 		wantErr    string
 	}{
 		{[]string{"open"}, 0, ""},
-		{[]string{"open", "-n", "team"}, 1, "until you press Ctrl-C.\nslimfaas open: kubectl has ended"},
+		{[]string{"open", "-n", "team"}, 1, "Press Ctrl-C to stop.\nslimfaas open: kubectl port-forward exited"},
 	} {
 		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.wantStatus || out != edge.URL+"/\n" ||
 			!strings.Contains(err, c.wantErr) {

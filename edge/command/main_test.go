@@ -43,7 +43,7 @@ func TestCommands(t *testing.T) {
 	}{
 		{"ls", 0, "fib       Ready  1/2    Public      calls", ""},
 		{"status", 0, `"NumberRequested": 2`, ""},
-		{"explain nope", 1, "", `edge: explain: there is no function "nope" here; ` + "`edge ls` lists them\n"},
+		{"explain nope", 1, "", `edge: explain: function "nope" not found; ` + "`edge ls` lists the functions\n"},
 		{"dead-letters purge fib", 2, "", "--all"},
 		{"call --help", 0, "edge call api /hello/world", ""},
 		{"health", 0, "", ""},

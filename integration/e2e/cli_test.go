@@ -15,10 +15,10 @@ import (
 func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli := harness.NewCLI(t, c)
 	cli.Run("ls", 0, "library")
-	cli.Run("wake library", 0, "library wakes")
+	cli.Run("wake library", 0, "library is waking up")
 	cli.Run("call library /hello/you", 0, "Hello you")
 	cli.Run("explain library", 0, "library is awake: ")
-	cli.Run("scale library 2 --for 5s", 0, "library gets 2 replicas for 5s")
+	cli.Run("scale library 2 --for 5s", 0, "library is scaled to 2 replicas for 5s")
 	cli.Run("scale library 1000000", 1, "but must be from 0 (ReplicasMin) to")
 	cli.Run("publish nothing", 1, "nobody subscribes")
 
@@ -35,7 +35,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 
 	cli.Run("jobs", 0, "hello")
 	cli.Run("run hello to you --wait", 0, "hello to you from here")
-	cli.Run("run fails --wait", 1, "has failed with exit code 3")
+	cli.Run("run fails --wait", 1, "failed with exit code 3")
 	cli.Run("run hello to me --logs", 0, "hello to me from here")
 	cli.Run("jobs hello", 0, "Succeeded")
 	cli.Run("explain job/hello", 0, "hello: no run is queued or due")
@@ -58,5 +58,5 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	for _, line := range readmeCommands {
 		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
 	}
-	cli.Run("explain nobody", 1, "there is no function \"nobody\" here; `slimfaas ls` lists them")
+	cli.Run("explain nobody", 1, "function \"nobody\" not found; `slimfaas ls` lists the functions")
 }

@@ -97,10 +97,10 @@ func (w WorkerCluster) CheckNameLimitAndForgetCommand() {
 		{"list", "key:partner"},
 		{"forget reports-0", "Cancel them"},
 		{"forget reports-live", "are connected"},
-		{"forget nobody", "No worker has registered"},
+		{"forget nobody", "No workers found"},
 		{"forget *-3", "only at the end"},
-		{"forget Inside", "names forgotten: 1"},
-		{"forget reports-*", "names forgotten: 2\nnames kept because they have workers or stored calls: 2"},
+		{"forget Inside", "names removed: 1"},
+		{"forget reports-*", "names removed: 2\nnames kept because they have workers or stored calls: 2"},
 	} {
 		out, err := RunEdgeClient(w.T, w.Cluster.URL(0), "", strings.Fields("workers "+c.command)...)
 		if !strings.Contains(out, c.wantOutput) {

@@ -59,7 +59,7 @@ func testNoFalseAlarms(s faultyStack, page tab) {
 		}
 		s.checkHeadlineStayedHealthy(page)
 	})
-	if topOutput := s.runCLI(1, "top"); !strings.HasPrefix(topOutput, "All is well.\n") ||
+	if topOutput := s.runCLI(1, "top"); !strings.HasPrefix(topOutput, "No problems detected.\n") ||
 		!strings.Contains(topOutput, "\nsite ") {
 		s.t.Errorf("without a terminal, top prints:\n%s", topOutput)
 	}

@@ -39,7 +39,7 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 		}, "fib goes to sleep, and wakes in 5s"},
 		"no scaler": {"sleep fib", []string{`{"Function":"fib"}`}, "fib may stay awake"},
 		"scale to zero": {"scale fib 0",
-			[]string{streamOpenResponse}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
+			[]string{streamOpenResponse}, "fib is scaled to 0 replicas for 1m\nfib stays awake for now: calls are in progress"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

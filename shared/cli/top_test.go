@@ -57,7 +57,9 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 	}.streamFrames(t.Context(), frames)
 	// Each entry is a frame's number of functions followed by the start of its first line. The frames show
 	// the snapshot, the two changes, the lost connection, and a snapshot that has no health issues field.
-	for _, want := range []string{"2 a crashes.", "3 a crashes.", "2 All is well.", "2 No word", "2 This edge is of"} {
+	for _, want := range []string{
+		"2 a crashes.", "3 a crashes.", "2 No problems detected.", "2 Disconnected", "2 This edge runs an older",
+	} {
 		frame := <-frames
 		if got := fmt.Sprint(len(frame.Functions), " ", frame.summaryLines()[0].text); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want %s", got, want)

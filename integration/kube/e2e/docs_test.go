@@ -230,7 +230,7 @@ func TestReadmeCommands(t *testing.T) {
 	p.waitForOutput(t, "curl -i http://<node>:30021/function/secret/hello/world", "404 Not Found")
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo ls", "reader-c")
 	p.waitForOutput(t, "kubectl -n slimfaas-demo get deployment hello", "0/0")
-	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello wakes")
+	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello is waking up")
 	eventually(t, 5*time.Second, "hello is woken", func() error {
 		if desiredReplicas, _ := replicaCounts(t, "deployment", "hello"); desiredReplicas != 1 {
 			return errNotYet

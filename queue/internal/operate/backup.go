@@ -18,22 +18,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const backupHelp = `Copies everything that is committed when the command starts from the leader into FILE, with the
-installation id, the index of the last entry and a checksum. The queue goes on meanwhile. Payloads
-are in it: FILE is readable by its owner only, keep it so.
-FILE appears when it is whole. FILE - is the standard output, and then only exit status 0 says
-that it is whole, and whoever redirects it says who may read it:
-(umask 077; queue backup - > FILE).
-'queue inspect FILE' checks it and counts what is in it.
+const backupHelp = `Copy everything that is committed when the command starts from the leader to FILE, with the
+installation ID, the index of the last entry and a checksum. The queue keeps serving. The backup
+contains payloads, so FILE is created readable only by its owner. It appears only when complete.
+
+With - as FILE, write to standard output. Then only exit status 0 shows that the backup is complete,
+and you must restrict access to it yourself. Verify a backup with "queue inspect FILE".
+
+Examples:
+  queue backup queue.backup
+  (umask 077; queue backup - > queue.backup)
 `
 
-const restoreHelp = `Fills the empty data directory of this node (QUEUE_NAME, QUEUE_MEMBERS) from FILE, - for the
-standard input. The cluster must be stopped, and every member of QUEUE_MEMBERS must be given the
-same FILE in the same way before the first one is started. What was accepted after the backup is
-lost; what ended after it runs again, once more. The installation keeps its id: never run it
-beside the one it is of.
-With --move-aside the directory may hold data, which moves to a subdirectory before-restore-* once
-FILE has been read and checked.
+const restoreHelp = `Restore FILE, or standard input for -, into the empty data directory of this node (QUEUE_NAME,
+QUEUE_MEMBERS). Stop the cluster first, and restore the same FILE on every member of QUEUE_MEMBERS
+before starting any of them. Calls accepted after the backup are lost, and calls that finished after
+it run again. The installation keeps its ID, so never run it alongside the original.
+
+With --move-aside, existing data is moved to a subdirectory before-restore-* once FILE is verified.
+
+Examples:
+  queue restore queue.backup
 `
 
 // stdioPath is the file argument that selects standard input or output.

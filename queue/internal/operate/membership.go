@@ -13,27 +13,40 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const addHelp = `Adds nodes that run and wait (QUEUE_JOIN=true, empty data directory). All of them first get the
-log without having a vote; when one has stayed close to the leader for a second it gets its vote,
-one after the other. The result must be an odd number of voters: one more than an odd number
-survives no more deaths. Repeating the command goes on where it stopped.
-A name that was ever used must not be given to an empty directory again: take a new one. A member
-that lost its directory is not added, it rejoins under its own name (queue rejoin).
+const addHelp = `Add running nodes that are waiting to join (QUEUE_JOIN=true, empty data directory). They first
+receive the log as non-voters, and are promoted one at a time once they have kept up with the
+leader for a second. The resulting number of voters must be odd, because an even number tolerates
+no additional failure. If the command is interrupted, run it again to continue.
+
+Never reuse a name for a node with an empty data directory. A member that lost its directory is not
+added again: it uses "queue rejoin".
+
+Examples:
+  queue add queue-3=10.0.0.4 queue-4=10.0.0.5
 `
 
-const removeHelp = `Takes nodes out, one after the other; a leader first hands the leadership to a voter that stays.
-Refused when most of the voters that remain do not answer. A removed node keeps running, is not
-ready and says so: stop it, and throw its data directory away. Repeating the command goes on where
-it stopped.
+const removeHelp = `Remove nodes one at a time. A leader first transfers leadership to a remaining voter. The command
+is refused if a majority of the remaining voters does not respond. A removed node keeps running
+and reports that it is not ready: stop it and delete its data directory. If the command is
+interrupted, run it again to continue.
+
+Examples:
+  queue remove queue-3 queue-4
 `
 
-const replaceHelp = `Adds NEW as add does, and when it votes removes OLD as remove does. OLD may be dead. At no time do
-fewer voters count than before, so the cluster never stands on two. NEW runs already
-(QUEUE_JOIN=true, empty data directory) and has a name of its own.
+const replaceHelp = `Add NEW and, once it is a voter, remove OLD, which may be down. The number of voters never drops
+below what it was. NEW must already be running (QUEUE_JOIN=true, empty data directory) under a name
+that has not been used before.
+
+Examples:
+  queue replace queue-1 queue-3=10.0.0.4
 `
 
-const transferHelp = `Hands the leadership to another voter, which takes some milliseconds. Edges and scalers follow by
-themselves.
+const transferHelp = `Transfer leadership to another voter. This takes a few milliseconds, and edges and scalers follow
+automatically.
+
+Examples:
+  queue transfer --to queue-1
 `
 
 func runAdd(ctx context.Context, inv *invocation) error {

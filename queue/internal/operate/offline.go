@@ -15,22 +15,28 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 )
 
-const inspectHelp = `Reads the data directory of a stopped node (PATH, --data-dir or QUEUE_DATA_DIR), or a backup file:
-whose it is, the range of its log, its snapshots, the membership it knows, and the state after its
-last entry with a hash that is equal on every node with the same state; and what a node would
-refuse the directory for (docs/operations/queue.md). Changes nothing. It is read in a copy, in the
-system's directory for temporary files, which must hold as much.
-The last entries of a log may be ones that no majority has.
+const inspectHelp = `Inspect a backup file, or the data directory of a stopped node (PATH, --data-dir or
+QUEUE_DATA_DIR). Print its owner, log range, snapshots and membership, a summary and hash of the
+state after the last entry, and any reason why a node would reject the directory. Equal states have
+equal hashes. The last entries of a log may be uncommitted.
+
+Nothing is changed: the command works on a copy, for which the temporary directory needs space.
+
+Examples:
+  queue inspect queue.backup
+  queue inspect /data --json
 `
 
-const recoverHelp = `Makes the node of this data directory the only member of its cluster, when the majority is lost
-for good. Use the survivor whose log reaches furthest ('queue inspect' on each). Asks for the
-installation id. Copy the directory first.
+const recoverHelp = `Make the node of this data directory the only member of its cluster, after the majority of nodes is
+permanently lost. Use the survivor with the longest log (run "queue inspect" on each), and copy its
+directory first. The command asks for the installation ID as confirmation.
 
-What may be lost: what was accepted with the majority that is lost and had not reached this node.
-What had reached this node and was never committed becomes committed. Never start an old node
-again on its old data directory: two of them would be the old cluster. Empty their directories,
-and add them under new names (queue add).
+Writes that had not reached this node are lost, and its uncommitted entries become committed. Never
+start a former member on its old data directory: two of them would form the old cluster again.
+Empty their directories and add them under new names with "queue add".
+
+Examples:
+  queue recover --data-dir /data
 `
 
 // inspectReport describes a data directory or a backup file. `queue inspect --json` prints it.

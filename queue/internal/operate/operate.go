@@ -87,16 +87,16 @@ type invocation struct {
 
 func allCommands() []command {
 	return []command{
-		{"status", "", "how the cluster and each of its nodes are", statusHelp, runStatus},
-		{"members", "", "who is a member, and where", membersHelp, runMembers},
-		{"add", "NAME=HOST[:RAFT:API:ROUTES] …", "add nodes to the cluster", addHelp, runAdd},
-		{"remove", "NAME …", "take nodes out of the cluster", removeHelp, runRemove},
-		{"replace", "OLD NEW=HOST[:RAFT:API:ROUTES]", "put a new node in the place of an old one", replaceHelp, runReplace},
-		{"transfer", "", "hand the leadership to another node", transferHelp, runTransfer},
-		{"backup", "FILE", "copy the whole state to a file", backupHelp, runBackup},
-		{"restore", "FILE", "fill an empty data directory from a backup (offline)", restoreHelp, runRestore},
-		{"recover", "", "go on with one survivor when the majority is lost (offline)", recoverHelp, runRecover},
-		{"inspect", "[PATH]", "read a data directory or a backup (offline)", inspectHelp, runInspect},
+		{"status", "", "Show the health of the cluster and its nodes", statusHelp, runStatus},
+		{"members", "", "List the members and their addresses", membersHelp, runMembers},
+		{"add", "NAME=HOST[:RAFT:API:ROUTES] …", "Add nodes to the cluster", addHelp, runAdd},
+		{"remove", "NAME …", "Remove nodes from the cluster", removeHelp, runRemove},
+		{"replace", "OLD NEW=HOST[:RAFT:API:ROUTES]", "Replace a node with a new one", replaceHelp, runReplace},
+		{"transfer", "", "Transfer leadership to another node", transferHelp, runTransfer},
+		{"backup", "FILE", "Back up the complete state to a file", backupHelp, runBackup},
+		{"restore", "FILE", "Restore a backup into an empty data directory (offline)", restoreHelp, runRestore},
+		{"recover", "", "Recover from the loss of quorum with one node (offline)", recoverHelp, runRecover},
+		{"inspect", "[PATH]", "Inspect a data directory or a backup (offline)", inspectHelp, runInspect},
 	}
 }
 

@@ -12,14 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const statusHelp = `Asks every member how it is and prints one line for each. LAG is in entries of the log, CONTACT
-how long ago a follower heard the leader. Ends with 3 when there is no leader, a member does not
-answer, or a change of the membership is not committed.
+const statusHelp = `Query every member and print one line for each. LAG is the number of log entries that a node is
+behind, and CONTACT is the time since a follower last heard from the leader. The exit status is 3
+if there is no leader, a member does not respond, or a membership change is not committed.
+
+Examples:
+  queue status
+  queue status --json
 `
 
-const membersHelp = `Prints the membership as the leader's log has it, or, while nobody leads, as the node knows it
-that knows of most entries.
-With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
+const membersHelp = `Print the membership according to the leader or, if there is none, according to the node with the
+longest log. With --env, print it as the value of QUEUE_MEMBERS for a joining node.
+
+Examples:
+  queue members
+  queue members --env
 `
 
 // clusterStatus combines the responses of all nodes. `queue status --json` prints it. InstallationID
