@@ -30,11 +30,13 @@ bin/tools/golangci-lint: .tools/lint/go.mod
 
 protobuf: bin/tools/buf bin/tools/protoc-gen-go
 	@cd shared && PATH=$(CURDIR)/bin/tools:$$PATH ../bin/tools/buf generate
-docs: ## docs/configuration.md from the settings
+docs: ## generate the reference pages from the code
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
-	  printf '\n## slimfaas, all in one container\n\nIt takes the settings of all the others, too.\n\n'; \
+	  printf '\n## slimfaas, all in one container\n\nThe all-in-one image also reads all the settings above.\n\n'; \
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
+	@go run ./deploy/internal/refdoc
+	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
 tidy: ## go mod tidy, each module alone
 	@.tools/modules.sh tidy
 pins: ## make the modules require each other at HEAD, for `go install`; a workflow runs this after a merge

@@ -98,7 +98,7 @@ var unusualRequests = []struct{ target, fields, body string }{
 }
 
 // testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
-// request is sent as a sync call, an async call or an event. The fields listed in docs/reference/annotations.md are
+// request is sent as a sync call, an async call or an event. The fields listed in docs/reference/forwarding.md are
 // exempt.
 func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 	ignoredHeaders := documentedDifferences(t)
@@ -142,16 +142,16 @@ func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 }
 
 // documentedDifferences returns the canonical names of the header fields that, according to
-// docs/reference/annotations.md, differ between call types.
+// docs/reference/forwarding.md, differ between call types.
 func documentedDifferences(t *testing.T) map[string]bool {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/annotations.md")
+	page, err := os.ReadFile("../../docs/reference/forwarding.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, afterHeading, ok := strings.Cut(string(page), "| field | call | async call | event |\n")
+	_, afterHeading, ok := strings.Cut(string(page), "| Header | Sync call | Async call | Event |\n")
 	if !ok {
-		t.Fatal("docs/reference/annotations.md has no table of the fields that differ")
+		t.Fatal("docs/reference/forwarding.md has no table of the fields that differ")
 	}
 	table, _, _ := strings.Cut(afterHeading, "\n\n")
 	names := map[string]bool{}

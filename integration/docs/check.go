@@ -175,7 +175,8 @@ func (r *repository) checkLine(fileName, line string) (findings []string) {
 			}
 		}
 	}
-	for _, match := range pageRefPattern.FindAllString(line, -1) {
+	// A Markdown link in any other file is a generator's input, and is checked in the generated page.
+	for _, match := range pageRefPattern.FindAllString(linkTextPattern.ReplaceAllString(line, ""), -1) {
 		if !strings.Contains(match, ":") && !r.linkResolves(".", fileName, match) &&
 			!r.linkResolves(path.Dir(fileName), fileName, match) {
 			report("there is no page %s", match)

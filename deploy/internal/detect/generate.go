@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -46,7 +47,8 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 		setField(jobs, "release", node)
 	}
 	root := mappingNode()
-	root.HeadComment = "How `slimfaas up` runs the application in this folder."
+	root.HeadComment = "yaml-language-server: $schema=" + manifest.SchemaURL +
+		"\nHow `slimfaas up` runs the application in this directory."
 	setField(root, "name", stringNode(name))
 	for _, part := range []struct {
 		name string

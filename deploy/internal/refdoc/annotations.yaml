@@ -1,0 +1,492 @@
+# The descriptions from which docs/reference/annotations.md is generated. page.go explains the keys.
+intro: |
+  # Annotations
+
+  Annotations configure a function or a job. Their names are case-sensitive, and they mean the same on every platform:
+
+  | Platform | Where to write them |
+  |---|---|
+  | Kubernetes | `metadata.annotations` of the pod template, or of the Deployment or StatefulSet itself |
+  | Docker Compose | `labels` of the service |
+  | `slimfaas up` | `annotations` of the function in the [manifest](manifest.md) |
+
+  An invalid value affects only its own function, which is then shown as `Broken`. An unknown annotation causes a warning
+  that names the closest match. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
+
+  Sections: [basics](#basics), [sleeping and waking](#sleeping-and-waking), [readiness](#readiness),
+  [timeouts, retries and limits](#timeouts-retries-and-limits), [autoscaling](#autoscaling), [routing](#routing),
+  [events](#events), [access control](#access-control), [Kubernetes](#kubernetes), [Docker](#docker), [jobs](#jobs),
+  [value formats](#value-formats).
+undocumented:
+  SlimFaas/SubscribeStream: only recognized in order to warn that streams are not supported
+  SlimFaas/StreamMaxLength: only recognized in order to warn that streams are not supported
+  SlimFaas/StreamMaxAge: only recognized in order to warn that streams are not supported
+  SlimFaas/ExcludeDeploymentsFromVisibilityPrivate: only recognized in order to name its replacement
+  SlimFaas/template: set by SlimFaas for .NET on its own containers, which are ignored
+  SlimFaas/PublishedPorts: set by SlimFaas for .NET on its own containers
+  SlimFaas/TtlSecondsAfterFinished: set by SlimFaas for .NET on its own containers
+sections:
+  - title: Basics
+    entries:
+      - name: SlimFaas/Function
+        type: boolean
+        unset: "`false`, except under `functions` in a local manifest"
+        example: "true"
+        dotnet: true
+        description: Makes the workload a function. SlimFaas then routes calls to it, and starts and stops its replicas.
+      - name: SlimFaas/Port
+        type: port
+        unset: detected from the container's ports, or from the port that the process listens on
+        example: "8080"
+        description: The port to which SlimFaas sends calls. Set it if the application has several ports.
+
+  - title: Sleeping and waking
+    intro: See [Idle timeout and schedules](../guides/idle-timeout.md).
+    entries:
+      - name: SlimFaas/TimeoutSecondBeforeSetReplicasMin
+        type: duration
+        default: "300"
+        example: 10m
+        dotnet: true
+        description: >-
+          The idle timeout: how long a function may be inactive before it scales down to `ReplicasMin`. `0` scales down as
+          soon as the last call ends. For an application that it detects without a manifest, `slimfaas up` sets 60 seconds.
+      - name: SlimFaas/ReplicasMin
+        type: integer
+        default: "0"
+        example: "1"
+        dotnet: true
+        description: >-
+          The number of replicas of an idle function. `0` scales to zero. `1` keeps one replica running, so that no caller
+          waits for a cold start.
+      - name: SlimFaas/ReplicasAtStart
+        type: integer
+        default: "1"
+        example: "2"
+        dotnet: true
+        description: The number of replicas that start when the function wakes. It has at least this many while it is active.
+      - name: SlimFaas/Schedule
+        type: JSON
+        example: '{"TimeZoneID": "Europe/Paris", "Default": {"WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
+        dotnet: true
+        description: >-
+          Wakes the function and changes its idle timeout by time of day. The rules apply every day of the week. The example
+          keeps a function awake from 08:00 to 18:00.
+        fields:
+          - {name: TimeZoneID, type: IANA time zone, default: GB, description: The time zone of all times in the schedule.}
+          - {name: Default.WakeUp, type: "array of `HH:mm`", description: "Times at which the function is woken, as if it had received a call."}
+          - name: Default.ScaleDownTimeout[].Time
+            type: "`HH:mm`"
+            default: "00:00"
+            description: >-
+              The time from which this rule applies. Each rule lasts until the next one, also across midnight. If there is
+              only one rule, it lasts until midnight.
+          - {name: "Default.ScaleDownTimeout[].Value", type: duration, default: "0", description: The idle timeout while the rule applies.}
+      - name: SlimFaas/DependsOn
+        type: list of functions
+        example: database,cache
+        dotnet: true
+        description: >-
+          Functions that must be ready before this one starts. They stay awake as long as it does, and stop after it. Write
+          `name.namespace` for a function in another namespace. See [Dependencies](../guides/dependencies.md).
+      - name: SlimFaas/ReplicasStartAsSoonAsOneFunctionRetrieveARequest
+        type: boolean
+        default: "false"
+        example: "true"
+        dotnet: true
+        description: Counts the activity of any function as activity of this one, so that it wakes and sleeps with the others.
+      - name: SlimFaas/NoWakePaths
+        type: list of path prefixes
+        example: /health,GET:/mcp,WS:/
+        description: >-
+          Requests for these paths neither wake the function nor keep it awake. While it is asleep they get 503 with the
+          problem type `urn:slimfaas:asleep`. Begin an item with a method, or with `WS:` for WebSockets, to match only such
+          requests. Case is ignored.
+      - name: SlimFaas/NoWakeUserAgents
+        type: list
+        example: kube-probe,UptimeRobot=200
+        description: >-
+          Like `NoWakePaths`, for requests whose `User-Agent` contains one of these texts. With `=200`, a GET or HEAD gets 200
+          and the header `SlimFaas-Asleep: true` while the function is asleep and healthy, which suits uptime monitors.
+      - name: SlimFaas/StreamIdleTimeout
+        type: duration
+        unset: an open stream keeps the function awake
+        example: 10m
+        description: >-
+          How long a streamed response or WebSocket without traffic still counts as activity. WebSocket pings are traffic.
+          The connection is closed when the function has gone to sleep.
+      - name: SlimFaas/WaitingPage
+        type: boolean
+        default: "false"
+        example: "true"
+        description: Shows browsers a page that reloads itself during a cold start. Other clients wait as usual.
+
+  - title: Readiness
+    intro: See [Health checks](../guides/health-checks.md).
+    entries:
+      - name: SlimFaas/Health
+        type: JSON
+        unset: the pod's probes or the container's health check, and otherwise an open port
+        example: '{"path": "/ready"}'
+        description: >-
+          The check that decides when a replica is ready for calls. In a local manifest you can write the same fields under
+          `health`.
+        fields:
+          - {name: path, type: path, default: /health, description: The path to request with GET. A status from 200 to 399 is a success.}
+          - {name: port, type: port, unset: the function's port, description: The port to check.}
+          - {name: headers, type: object, description: Headers to send with the request.}
+          - {name: contains, type: string, description: Text that must occur in the first 64 KiB of the response body.}
+          - {name: tcp, type: boolean or port, default: "false", description: "Only checks that the port accepts connections. Use it for servers that do not speak HTTP/1, such as databases."}
+          - {name: none, type: boolean, default: "false", description: Disables the check. A replica is ready as soon as it runs.}
+          - {name: successThreshold, type: integer, default: "1", description: The number of consecutive successes that make a replica ready.}
+          - {name: periodSeconds, type: duration, default: "1", description: "The interval between those successes, and between checks of a ready replica."}
+          - {name: timeoutSeconds, type: duration, default: "2", description: The timeout of one check.}
+          - {name: startupTimeoutSeconds, type: duration, default: "120", description: "Under `slimfaas up`, how long a process may take to become ready before it is restarted."}
+      - name: SlimFaas/ProbeEarly
+        type: boolean
+        default: "true"
+        example: "false"
+        description: >-
+          Lets the edges check a starting replica themselves, which shortens cold starts. With `false`, calls wait until
+          Kubernetes, Docker or the local supervisor reports the replica ready.
+
+  - title: Timeouts, retries and limits
+    intro: See [Sync calls](../guides/sync-calls.md) and [Async calls](../guides/async-calls.md).
+    entries:
+      - name: SlimFaas/Configuration
+        type: JSON
+        unset: the defaults of the fields
+        example: '{"DefaultSync": {"HttpTimeout": "5m"}, "DefaultAsync": {"TimeoutRetries": [10, 60, 600]}}'
+        dotnet: true
+        description: Timeouts and retries of sync calls (`DefaultSync`), async calls (`DefaultAsync`) and events (`DefaultPublish`).
+        fields:
+          - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response."}
+          - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
+          - {name: "Default{Async,Publish}.HttpTimeout", type: duration, default: "120", description: "The timeout of one attempt. For an async call, this includes the wait for a callback."}
+          - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
+          - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: The statuses that are retried. An attempt without a response is always retried.}
+          - {name: "Default{Async,Publish}.HttpStatusSuccess", type: array of statuses, description: "Statuses that count as success in addition to 2xx and 304, such as `[302, 303]`."}
+          - {name: DefaultAsync.WaitForCallback, type: boolean, default: "true", description: "If the function responds with 202, waits for it to report the result in a callback. With `false`, 202 completes the call."}
+          - {name: DefaultAsync.DeadLetterQueue, type: object, description: "Accepted but ignored. Dead letters are always kept, within the limits of the queue's [settings](../configuration.md#queue)."}
+      - name: SlimFaas/NumberParallelRequest
+        type: integer
+        default: "10"
+        example: "50"
+        dotnet: true
+        description: The maximum number of async calls that run at once, across all replicas. Further calls stay in the queue.
+      - name: SlimFaas/NumberParallelRequestPerPod
+        type: integer
+        default: "10"
+        example: "1"
+        dotnet: true
+        description: The maximum number of async calls that run at once on one replica.
+      - name: SlimFaas/NumberParallelRequestSync
+        type: integer
+        default: "0"
+        example: "100"
+        description: >-
+          The maximum number of sync calls and streams that are open at once, across all replicas and edges. `0` means no
+          limit. Further calls wait in order of arrival for up to `DefaultSync.HttpTimeout`. Async calls do not count.
+      - name: SlimFaas/NumberParallelRequestPerPodSync
+        type: integer
+        default: "0"
+        example: "1"
+        description: Like `NumberParallelRequestSync`, for one replica. Set it to `1` for a single-threaded server.
+      - name: SlimFaas/MaxBodySize
+        type: size
+        unset: "`EDGE_MAX_BODY_BYTES`"
+        example: 2Gi
+        description: The largest request body of a sync call. It can also lower the limit for async calls, but not raise it.
+      - name: SlimFaas/CallerIdleTimeout
+        type: duration
+        unset: the edge's limit of 60 seconds
+        example: 10m
+        description: >-
+          How long a caller may stall while it sends the request body or reads the response. `0` means no limit. An upload
+          that stalls for longer, or that averages less than 512 bytes per second after this time, gets 408. The edge's limit
+          still applies to an HTTP/2 connection from which the caller reads nothing at all.
+
+  - title: Autoscaling
+    intro: See [Autoscaling](../guides/autoscaling.md).
+    entries:
+      - name: SlimFaas/Scale
+        type: JSON
+        unset: no autoscaling
+        example: '{"ReplicaMax": 20, "Target": {"Concurrency": 8}}'
+        dotnet: true
+        description: >-
+          Scales an awake function beyond `ReplicasAtStart`. A target uses the load that SlimFaas measures itself, and a trigger
+          uses a PromQL query. If there are several, the highest replica count applies.
+        fields:
+          - {name: ReplicaMax, type: integer, unset: no limit, description: The maximum number of replicas.}
+          - {name: Target.Concurrency, type: number, description: The desired average number of open calls and streams per replica.}
+          - {name: Target.RequestsPerSecond, type: number, description: The desired request rate per replica.}
+          - {name: Target.QueueSeconds, type: duration, description: How long an async call may wait in the queue.}
+          - {name: Mode, values: [Act, Suggest], default: Act, description: "`Suggest` is a dry run: `slimfaas explain` shows the replica count, but it is not applied."}
+          - {name: "Triggers[].Query", type: PromQL, unset: required, description: "The query. If it returns several series, they are summed."}
+          - {name: "Triggers[].Threshold", type: number, unset: required, description: The desired value of the query.}
+          - {name: "Triggers[].MetricType", values: [AverageValue, Value], default: AverageValue, description: "`AverageValue` asks for value ÷ threshold replicas. `Value` asks for current replicas × value ÷ threshold, which suits latencies."}
+          - {name: "Triggers[].MetricName", type: string, description: The trigger's name in `slimfaas explain` and in metrics.}
+          - {name: "Triggers[].Source", type: string, unset: the function's own metrics, description: The name of the source to query.}
+          - {name: "Sources[].Name", type: string, unset: required, description: The name by which triggers refer to this source.}
+          - {name: "Sources[].Url", type: URL, unset: required, description: "An endpoint that serves metrics in the Prometheus format, such as an exporter."}
+          - {name: ScaleFromZero, type: boolean, default: "false", description: Lets triggers with a source wake the function.}
+          - {name: ScrapeIntervalMilliseconds, type: integer, unset: "5000", description: "The interval at which metrics are scraped, from 1000 to 300000."}
+          - name: Behavior.Scale{Up,Down}.StabilizationWindowSeconds
+            type: duration
+            unset: "0 up; 60 down with only targets, 300 with triggers"
+            description: >-
+              Scaling up uses the lowest replica count that was computed in this window, and scaling down the highest. With
+              triggers, a `ScaleDown` object that omits this field has no window.
+          - {name: "Behavior.Scale{Up,Down}.Policies[].Type", values: [Percent, Pods], default: Percent, description: "The unit of `Value`. Targets have no policies by default. Triggers allow 100 % or 4 pods up, and 100 % down, per 15 seconds."}
+          - {name: "Behavior.Scale{Up,Down}.Policies[].Value", type: integer, default: "100", description: The largest change within the period.}
+          - {name: "Behavior.Scale{Up,Down}.Policies[].PeriodSeconds", type: duration, default: "15", description: The period.}
+          - {name: "Behavior.Scale{Up,Down}.SelectPolicy", values: [Max, Min, Disabled], unset: "`Max` up, `Min` down", description: "Selects the policy that allows the largest or the smallest change, or disables scaling in this direction."}
+          - {name: "Behavior.Scale{Up,Down}.Tolerance", type: number, default: "0", description: "The relative deviation from a trigger's threshold that causes no scaling. 0.1 means 10 %."}
+
+  - title: Routing
+    intro: See [Host names and paths](../guides/routing.md).
+    entries:
+      - name: SlimFaas/Host
+        type: list of host names
+        example: shop.example.com,*.shop.example.com
+        description: >-
+          Sends every request for these host names to the function, with its path and `Host` unchanged. An exact name takes
+          precedence over a wildcard, and a longer wildcard over a shorter one. `slimfaas up` adds `NAME.localhost`.
+      - name: SlimFaas/PreserveHost
+        type: boolean
+        default: "false"
+        example: "true"
+        description: Forwards the caller's `Host` header for requests under `/function/NAME`, instead of the replica's address.
+      - name: SlimFaas/KeepPrefix
+        type: boolean
+        default: "false"
+        example: "true"
+        description: Keeps `/function/NAME` in the forwarded path, for an application that is configured with this base path.
+      - name: SlimFaas/FixPaths
+        type: boolean
+        default: "false"
+        example: "true"
+        description: Adds `/function/NAME` to the paths in the function's redirects and cookies. Links in response bodies are not changed.
+      - name: SlimFaas/SessionAffinity
+        type: "`cookie`, `client` or `header:NAME`"
+        example: cookie
+        description: >-
+          Sends a caller's sync calls to the same replica for as long as it is ready. `cookie` identifies the caller by a cookie
+          that the edge sets, and `client` by IP address. `header:NAME` uses a session ID that the function returns in that
+          header, such as `Mcp-Session-Id`: the edge adds a prefix to the ID in responses and removes it from requests.
+      - name: SlimFaas/AsyncPaths
+        type: list of path prefixes
+        example: /hooks,/notify=200
+        description: >-
+          Turns requests for these paths into async calls if they arrive under a name from `SlimFaas/Host`. GET, HEAD and OPTIONS
+          remain sync calls. The caller gets 202, or the status after `=`. Case is ignored.
+      - name: SlimFaas/AsyncExcept
+        type: list
+        example: /hooks/check,?validationToken,header:aeg-event-type=SubscriptionValidation
+        description: >-
+          Requests under `AsyncPaths` that remain sync calls, selected by path prefix, query parameter or header. Use it for
+          webhook senders that validate your endpoint with a POST, such as Microsoft Graph and Azure Event Grid.
+
+  - title: Events
+    intro: See [Events](../guides/events.md).
+    entries:
+      - name: SlimFaas/SubscribeEvents
+        type: list of events
+        example: order-created,Private:cache-cleared
+        dotnet: true
+        description: >-
+          Subscribes the function to these events. Each of its ready replicas receives them. The prefix `Public:` or `Private:`
+          determines whether external callers may publish the event to this function. Without a prefix, `DefaultVisibility` applies.
+      - name: SlimFaas/EventsWake
+        type: boolean
+        default: "false"
+        example: "true"
+        description: Lets an event wake the function, which then receives it. Otherwise a sleeping function misses events.
+
+  - title: Access control
+    intro: See [Access control](../concepts/access-control.md).
+    entries:
+      - name: SlimFaas/DefaultVisibility
+        values: [Public, Private]
+        default: Public
+        example: Private
+        dotnet: true
+        description: >-
+          Who may call the function. A private function accepts only internal callers, such as other functions, and responds to
+          external callers with 404. An invalid value means `Private`.
+      - name: SlimFaas/PathsStartWithVisibility
+        type: list of rules
+        example: Public:/admin/help,Private:/admin
+        dotnet: true
+        description: |
+          Overrides `DefaultVisibility` for paths that start with a prefix. The first matching rule applies, and case is ignored.
+
+          `Private:/admin` may also be written as `Private=/admin`, `/admin:Private` or `Private:/admin/*`. A path without a keyword is public. A prefix is literal: its segments may contain letters of any script, digits, percent escapes and `-._~!$&'()+,;=:@`. Route parameters (`{id}`, `:id`, `$id`), patterns, URLs and paths that contain another rule's keyword are invalid. Percent-encode such a character to match it literally. Invalid rules are reported and fail closed:
+
+          | Invalid rule | Effect |
+          |---|---|
+          | `Private:/admin/{id}` | `/admin/` is private. |
+          | `Private:/admin\|Private:/secret` | `/admin` and `/secret` are private. |
+          | `Private:https://shop.example.com/admin` | `/admin` is private. |
+          | `Private:/{tenant}/admin`, `Private:*.php` | Every path that no valid rule matches is private. |
+          | `Public:/docs/{id}` | The rule is ignored. |
+      - name: SlimFaas/RequireKey
+        type: boolean, or list of key holders
+        default: "false"
+        example: ci,partner
+        description: >-
+          Requires an API key from external callers. `true` accepts any valid key, and a list accepts only the keys issued to these
+          names. An edge without `EDGE_API_KEYS_FILE` rejects all such calls. See [Security](../operations/security.md).
+      - name: SlimFaas/DefaultTrust
+        values: [Trusted, Untrusted]
+        default: Trusted
+        example: Untrusted
+        dotnet: true
+        description: >-
+          Whether this function's replicas count as internal callers. Set `Untrusted` for code that must not reach private
+          functions, jobs or data. An invalid value means `Untrusted`.
+      - name: SlimFaas/CorsAllowOrigin
+        type: list of origins
+        unset: "`EDGE_CORS_ALLOW_ORIGIN` in the environment of `slimfaas up`, and otherwise none"
+        example: http://localhost:5173
+        platforms: "`slimfaas up`"
+        description: The origins whose web pages may call the function. `*` allows all.
+      - name: SlimFaas/OwnHosts
+        type: list of host names
+        unset: "`EDGE_OWN_HOSTS` in the environment of `slimfaas up`, and otherwise none"
+        example: laptop.example.org
+        platforms: "`slimfaas up`"
+        description: >-
+          Host names besides `localhost` under which SlimFaas serves the function's routes, such as `/function/NAME/`.
+          `slimfaas up` rejects unknown host names to prevent DNS rebinding.
+
+  - title: Kubernetes
+    intro: See [Running on Kubernetes](../operations/kubernetes.md).
+    entries:
+      - name: SlimFaas/WakeOnDeploy
+        type: boolean
+        default: "false"
+        example: "true"
+        platforms: Kubernetes
+        description: >-
+          Starts one replica of a sleeping function when its pod template changes, so that you see a broken release before a
+          caller does.
+      - name: SlimFaas/Autoscaler
+        values: [slimfaas]
+        example: slimfaas
+        platforms: Kubernetes
+        description: >-
+          Lets SlimFaas scale the function although KEDA, or a HorizontalPodAutoscaler with `minReplicas: 0`, manages the workload.
+          Without it, SlimFaas only routes and queues calls for such a function.
+      - name: SlimFaas/AllowVolumeDeletion
+        type: boolean
+        default: "false"
+        example: "true"
+        platforms: Kubernetes
+        description: >-
+          Lets SlimFaas scale down a StatefulSet with `persistentVolumeClaimRetentionPolicy.whenScaled: Delete`. Kubernetes then
+          deletes its volumes whenever it goes to sleep. Without this annotation, SlimFaas never scales such a StatefulSet down.
+
+  - title: Docker
+    intro: See [Docker Compose](../guides/docker.md).
+    entries:
+      - name: SlimFaas/SleepMode
+        values: [stop, pause]
+        default: stop
+        example: pause
+        platforms: Docker
+        description: >-
+          How an idle container sleeps. A paused container keeps its memory, but wakes in tens of milliseconds instead of about
+          300. While it is paused, `docker compose up` fails until you run `docker compose unpause`.
+      - name: SlimFaas/StopTimeoutSeconds
+        type: duration
+        unset: the container's stop timeout, and otherwise 10 seconds
+        example: "30"
+        platforms: Docker
+        description: The time between SIGTERM and SIGKILL when a container is stopped.
+      - name: SlimFaas/CloneSharedVolumes
+        type: boolean
+        default: "false"
+        example: "true"
+        platforms: Docker
+        description: Allows several replicas of a container that has a writable volume or bind mount. The replicas share it.
+      - name: SlimFaas/Namespace
+        type: string
+        default: default
+        example: staging
+        platforms: Docker
+        dotnet: true
+        description: >-
+          Assigns the container to an installation if several share one Docker engine. Each installation manages only the
+          containers whose label matches its `SCALER_NAMESPACES`.
+
+  - title: Jobs
+    intro: >-
+      Write these on a suspended CronJob, a Compose service, or an entry under `jobs` in a local manifest.
+      See [Jobs](../guides/jobs.md).
+    forJobs: true
+    entries:
+      - name: SlimFaas/Job
+        type: boolean
+        unset: "`false`, except under `jobs` in a local manifest"
+        example: "true"
+        dotnet: true
+        description: Makes the workload a job, which runs to completion once for each request.
+      - name: SlimFaas/DefaultVisibility
+        values: [Public, Private]
+        default: Private
+        example: Public
+        dotnet: true
+        description: Who may start the job. Unlike functions, jobs are private by default.
+      - name: SlimFaas/NumberParallelJob
+        type: integer
+        default: "1"
+        example: "4"
+        dotnet: true
+        description: The maximum number of runs at once. Further runs wait in order.
+      - name: SlimFaas/DependsOn
+        type: list of functions
+        example: database
+        dotnet: true
+        description: Functions that are woken before a run starts, and stay awake until it ends.
+      - name: SlimFaas/Schedules
+        type: JSON array
+        example: '[{"Schedule": "0 8 * * 1-5", "TimeZone": "Europe/Paris", "Args": ["daily"]}]'
+        dotnet: true
+        description: Starts runs on a cron schedule. An item also accepts the fields of a request that starts a run, such as `Args`.
+        fields:
+          - {name: Schedule, type: cron expression, unset: required, description: "Five fields, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`."}
+          - {name: TimeZone, type: IANA time zone, default: UTC, description: The time zone of the expression.}
+          - {name: ConcurrencyPolicy, values: [Allow, Forbid, Replace], default: Allow, description: "What happens if the previous run has not ended: both run, the new one does not start, or the previous one is cancelled."}
+          - {name: StartingDeadlineSeconds, type: duration, unset: no limit, description: How late a run may start before it is skipped.}
+      - name: SlimFaas/ActiveDeadlineSeconds
+        type: duration
+        unset: no limit
+        example: 10m
+        description: The time limit of a run, including its retries. A run that exceeds it is stopped and fails.
+      - name: SlimFaas/JobCallbackFunction
+        type: function and optional path
+        example: shop/resized
+        description: When a run ends, posts its result to this function as an async call. The function must be in the job's namespace.
+      - name: SlimFaas/JobImagesWhitelist
+        type: list of images
+        unset: the job's own image
+        example: registry.example.com/tools:*
+        platforms: Kubernetes, Docker
+        dotnet: true
+        description: The images that a request may choose for a run. `*` is a wildcard.
+
+  - title: Value formats
+    intro: |
+      These formats apply to annotations, [settings](../configuration.md) and the local manifest. Surrounding quotes and whitespace, a byte order mark and Windows line endings are ignored.
+
+      | Type | Examples | Notes |
+      |---|---|---|
+      | boolean | `true`, `false`, `yes`, `no`, `on`, `off`, `1`, `0` | Case is ignored. |
+      | duration | `300`, `10s`, `1h30m`, `10 min`, `2d`, `00:05:00` | A bare number means seconds, unless the name says milliseconds. In JSON, write `"5m"` or `300`. A value that is counted in seconds must be a whole number of them. |
+      | size | `500000`, `64Mi`, `64MiB`, `2G`, `2 GB` | A bare number means bytes. |
+      | list | `a,b`, `a;b`, `["a", "b"]` | You can also write one item per line. |
+      | host name | `shop.example.com` | Case, a scheme, a port and a trailing slash or dot are ignored. |
+
+      Kubernetes requires annotation values to be strings, so put numbers and booleans in quotes.

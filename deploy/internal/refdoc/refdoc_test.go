@@ -1,0 +1,84 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"go.yaml.in/yaml/v3"
+)
+
+const repositoryRoot = "../../.."
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func TestGeneratedFilesAreCurrent(t *testing.T) {
+	t.Parallel()
+	files, err := generate(repositoryRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range files {
+		if got := must(os.ReadFile(filepath.Join(repositoryRoot, name))); string(got) != want {
+			t.Errorf("%s is out of date; run make docs", name)
+		}
+	}
+}
+
+func TestDescriptionsThatDisagreeWithTheCodeAreRejected(t *testing.T) {
+	t.Parallel()
+	code := must(scanRepository(repositoryRoot))
+	for _, c := range []struct{ old, replacement, want string }{
+		{"name: SlimFaas/FixPaths", "name: SlimFaas/KeepPrefix", "SlimFaas/FixPaths has no description"},
+		{"name: SlimFaas/FixPaths", "name: SlimFaas/Gone", "SlimFaas/Gone is not in the code"},
+		{"name: ScaleFromZero", "name: Mode", "SlimFaas/Scale ScaleFromZero has no description"},
+		{`default: "300"`, `default: "60"`, "60 is not the default"},
+		{`default: "[2, 4, 8]"`, `default: "[2, 4]"`, "is not the default"},
+		{"example: 2Gi", "example: large", "large is invalid"},
+		{"default: Private", "default: Public", "Public is not the default"},
+		{"name: cluster.tls", "name: cluster.ssl", "cluster.tls has no description"},
+		{`default: "30021"`, `default: "8080"`, "8080 is not the default"},
+	} {
+		err := checkAnnotations(must(parsePage(strings.Replace(annotationsYAML, c.old, c.replacement, 1))), code)
+		if err == nil {
+			err = checkManifestKeys(must(parsePage(strings.Replace(manifestYAML, c.old, c.replacement, 1))))
+		}
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("with %q: got %v, want %q", c.replacement, err, c.want)
+		}
+	}
+	code.metricHelp["edge"]["slimfaas_edge_functions"] = ""
+	if _, err := renderMetrics(code); err == nil || !strings.Contains(err.Error(), "has no help text") {
+		t.Errorf("a metric without help: got %v", err)
+	}
+}
+
+func TestSchemaAcceptsExampleManifestsAndRejectsUnknownKeys(t *testing.T) {
+	t.Parallel()
+	schema := must(jsonschema.NewCompiler().Compile(filepath.Join(repositoryRoot, "docs/reference/manifest.schema.json")))
+	validate := func(text []byte) error {
+		var document any
+		if err := yaml.Unmarshal(text, &document); err != nil {
+			return err
+		}
+		return schema.Validate(document)
+	}
+	examples := must(filepath.Glob(filepath.Join(repositoryRoot, "docs/examples/*/slimfaas.local.yaml")))
+	for _, path := range append(examples, filepath.Join(repositoryRoot, "deploy/local/slimfaas.local.yaml")) {
+		if err := validate(must(os.ReadFile(path))); err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	for _, text := range []string{"function: {}", "functions: {shop: {cwd: x}}", "jobs: {report: {environment: [a]}}"} {
+		if validate([]byte(text)) == nil {
+			t.Errorf("%s is accepted", text)
+		}
+	}
+}
