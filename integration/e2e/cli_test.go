@@ -19,7 +19,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("call library /hello/you", 0, "Hello you")
 	cli.Run("explain library", 0, "library is awake: ")
 	cli.Run("scale library 2 --for 5s", 0, "library gets 2 replicas for 5s")
-	cli.Run("scale library 1000000", 1, "is possible for library")
+	cli.Run("scale library 1000000", 1, "but must be from 0 (ReplicasMin) to")
 	cli.Run("publish nothing", 1, "nobody subscribes")
 
 	callID := cli.Run("call library /hello/later --async", 0, "")
@@ -38,7 +38,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("run fails --wait", 1, "has failed with exit code 3")
 	cli.Run("run hello to me --logs", 0, "hello to me from here")
 	cli.Run("jobs hello", 0, "Succeeded")
-	cli.Run("explain job/hello", 0, "hello: nobody has asked for a run")
+	cli.Run("explain job/hello", 0, "hello: no run is queued or due")
 	cli.Run("logs hello", 0, "hello to me from here")
 	cli.Run("logs library --tail 5", 0, "started, pid")
 
