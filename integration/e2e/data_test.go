@@ -207,10 +207,10 @@ func testInvalidDataRequests(data harness.DataClient) {
 		}
 	}
 	for request, wantError := range map[string]string{
-		"POST sets/a?ttl=abc": "ttl is", "POST sets/a?ttl=9223372036854775808": "ttl is", "POST files?ttl=1.5": "ttl is",
-		"POST sets/a?ttl=%zz": "ttl is", "POST sets/a/incrby?by=x": "by is", "POST sets/a/incrby?by=1.5": "by is",
-		"POST sets/a/incrbyfloat?by=1,5": "by is", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
-		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit is", "GET sets/a?wait=soon": "wait is",
+		"POST sets/a?ttl=abc": "ttl parameter must", "POST sets/a?ttl=9223372036854775808": "ttl parameter must", "POST files?ttl=1.5": "ttl parameter must",
+		"POST sets/a?ttl=%zz": "ttl parameter must", "POST sets/a/incrby?by=x": "by parameter must", "POST sets/a/incrby?by=1.5": "by parameter must",
+		"POST sets/a/incrbyfloat?by=1,5": "by parameter must", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
+		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit parameter must", "GET sets/a?wait=soon": "wait parameter must",
 		"POST files?id=sf-internal-x-internal": `"Invalid id."`,
 	} {
 		data.Expect(request, "", 400, wantError)

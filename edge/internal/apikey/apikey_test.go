@@ -105,8 +105,8 @@ func TestErrorsNameLineButNotKey(t *testing.T) {
 		"\nci tooshort\n":                    "line 2: the key has 8 characters",
 		"ci two words-and-more-than-16\n":    "line 1",
 		"ci sha256:abc\n":                    "64 hexadecimal",
-		ciKey + " ci\n":                      "line 1: the key has 2 characters", // name and key swapped
-		ciHash + "  -\n":                     "line 1: expected a name, followed by",        // from sha256sum
+		ciKey + " ci\n":                      "line 1: the key has 2 characters",     // name and key swapped
+		ciHash + "  -\n":                     "line 1: expected a name, followed by", // from sha256sum
 		ciHash + "  keys-of-the-ci.txt\n":    "line 1: expected a name, followed by",
 		"a " + ciKey + "\nb " + ciKey + "\n": "line 2: the same key is listed under another name on line 1",
 	} {

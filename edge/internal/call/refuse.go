@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // maxRetryAfter caps the Retry-After header. Its value is estimated from the duration of the function's
@@ -76,8 +77,8 @@ func (h *Handler) writeNoReplicaError(
 		if info.Family == route.WakeFunction {
 			timeoutSource = "?wait="
 		}
-		p.Detail = "No replica of " + f.Name() + " was ready within " + waitDuration.String() + " (" + timeoutSource +
-			"). GET /explain/" + f.Name() + " shows what it is waiting for."
+		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
+			" (" + timeoutSource + "). GET /explain/" + f.Name() + " shows what it is waiting for."
 		if info.Caller.IsInternal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {

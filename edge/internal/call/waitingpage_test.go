@@ -64,7 +64,7 @@ func TestWaitingPage(t *testing.T) {
 		w.Header().Get("Refresh") != "1" {
 		t.Errorf("custom page: %d %s", w.Code, body)
 	}
-	if _, body := renderPage("bad", 0, true); body != "<h1>bad</h1>no: What is known: CrashLoopBackOff: no &lt;key&gt;." {
+	if _, body := renderPage("bad", 0, true); body != "<h1>bad</h1>no: Replica status: CrashLoopBackOff: no &lt;key&gt;." {
 		t.Errorf("custom page for a failing function: %s", body)
 	}
 	for _, invalid := range []string{"{{if}}", "{{.Pods}}"} {

@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -69,8 +70,9 @@ func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.Ca
 	}
 	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "key-required", Title: "API key required for this delay",
-		Detail: "Without an API key, SlimFaas-Delay is limited to " + a.MaxKeylessDelay.Round(time.Second).String() + " " +
-			"(EDGE_KEYLESS_MAX_DELAY). Send a key in the SlimFaas-Api-Key header or as Authorization: Bearer.",
+		Detail: "Without an API key, SlimFaas-Delay is limited to " +
+			typed.FormatDuration(a.MaxKeylessDelay.Round(time.Second)) +
+			" (EDGE_KEYLESS_MAX_DELAY). Send a key in the SlimFaas-Api-Key header or as Authorization: Bearer.",
 	})
 	return false
 }

@@ -132,7 +132,7 @@ func (response homeResponse) renderHTML() string {
 		b.WriteString(
 			"<p>No functions yet. To add one, annotate a deployment with <code>SlimFaas/Function: \"true\"</code>.</p>\n")
 	} else {
-		b.WriteString("<table><tr><th>function<th>state<th>replicas<th>visibility<th>why</tr>\n")
+		b.WriteString("<table><tr><th>Function<th>State<th>Replicas<th>Visibility<th>Reason</tr>\n")
 		for _, f := range response.Functions {
 			name := html.EscapeString(f.Name)
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,

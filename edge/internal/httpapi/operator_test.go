@@ -208,7 +208,7 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		err                  error
 		method, kind, detail string
 	}{
-		{queueclient.ErrNoLeader, "GET", "unavailable", "Ask again"},
+		{queueclient.ErrNoLeader, "GET", "unavailable", "Retry the request"},
 		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was changed"},
 		{queueclient.ErrLeaderTooOld, "GET", "unavailable", "older release"},
 		{queueclient.ErrOutcomeUnknown, "DELETE", "outcome-unknown", "in part or in full"},

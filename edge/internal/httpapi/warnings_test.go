@@ -46,7 +46,7 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		{"POST", "/job/report", `{"Arguments":["--dry-run"]}`, "Arguments"},
 		{"POST", "/job-schedules/report", schedule, ""},
 		{"POST", "/job-schedules/report", `{"Schedule":"0 0 * * *","Id":"1","Problem":"x"}`, ""},
-		{"POST", "/job-schedules/report", `[` + schedule + `,{"Schedule":"0 0 * * *","\"\r\n":1}]`, "the member ???r?n is"},
+		{"POST", "/job-schedules/report", `[` + schedule + `,{"Schedule":"0 0 * * *","\"\r\n":1}]`, "unknown field ???r?n was"},
 		{"DELETE", "/job/report/" + id, "", "ignored"},
 		{"DELETE", "/job-schedules/report/" + id, "", "ignored"},
 		{"POST", "/wake-function/fibonacci", "", "ignored"},
@@ -82,7 +82,7 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		}
 	}
 	w := send("POST", "/job-schedules/report", schedule, "a", "b")
-	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "Idempotency-Key is one value") {
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "Idempotency-Key must be a single") {
 		t.Errorf("two keys: %d %s", w.Code, w.Body)
 	}
 	queueStoresKeys = false

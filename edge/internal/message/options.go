@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -62,7 +63,7 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 		if len(values) > 1 || !ok || d < option.minimum || d > option.maximum {
 			errs = append(errs, fmt.Errorf(
 				"%s must be a single duration (such as 90s or 1h30m) or number of seconds, from %s to %s",
-				option.displayName, option.minimum, option.maximum))
+				option.displayName, typed.FormatDuration(option.minimum), typed.FormatDuration(option.maximum)))
 		}
 		*option.dest = d
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -148,7 +149,8 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 		return "the replica was ready but did not accept the connection in time: it gets more concurrent calls than it can " +
 			"handle (lower SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, configSection)
+		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)",
+			typed.FormatDuration(timeout), configSection)
 	case errors.Is(err, context.Canceled):
 		return "the attempt was cancelled"
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // maxReasonBytes caps the explanation that internal callers get for an invalid response, which may quote that
@@ -72,9 +73,9 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
 			Type: "urn:slimfaas:body-too-slow", Title: "Request body too slow", Status: http.StatusRequestTimeout,
-			Detail: "The request body stalled for " + x.callerIdleTimeout.String() + " (SlimFaas/CallerIdleTimeout, " +
-				"EDGE_CALLER_IDLE_TIMEOUT) or arrived at less than 512 bytes per second. The function received an incomplete " +
-				"request.",
+			Detail: "The request body stalled for " + typed.FormatDuration(x.callerIdleTimeout) +
+				" (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT) or arrived at less than 512 bytes per second. " +
+				"The function received an incomplete request.",
 		}
 	case x.bodyUnreadable.Load():
 		w.Header().Set("Connection", "close")
@@ -87,8 +88,8 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		replicaFailed = true
 		p = problem.Problem{
 			Type: "urn:slimfaas:timeout", Title: "Function timed out", Status: http.StatusGatewayTimeout,
-			Detail: "The function sent no response headers within " + x.HeaderTimeout.String() + ". To allow more time, raise " +
-				"DefaultSync.HttpTimeout of SlimFaas/Configuration.",
+			Detail: "The function sent no response headers within " + typed.FormatDuration(x.HeaderTimeout) +
+				". To allow more time, raise DefaultSync.HttpTimeout of SlimFaas/Configuration.",
 		}
 	case errors.Is(err, errAcceptTimeout):
 		p = DialTimeoutProblem(x.lease.Function)

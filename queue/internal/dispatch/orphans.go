@@ -1,10 +1,10 @@
 package dispatch
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // maxOrphansPerRound is the maximum number of orphans that one round of housekeeping dead-letters. An orphan
@@ -105,7 +105,7 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 	}
 	att.finishCommand = &raftcmd.Finish{
 		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
-		Error: fmt.Sprintf("the function has not existed for %s", a.limits.OrphanedCallTimeout),
+		Error: "the function has not existed for " + typed.FormatDuration(a.limits.OrphanedCallTimeout),
 	}
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	a.releaseSlot(att)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -132,7 +133,7 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 	if delay == 0 {
 		if p.busyDuration >= maxBusyDuration {
 			return p.retryOrFail(nowMs, result.status,
-				fmt.Sprintf("status %d, for more than %s", result.status, maxBusyDuration))
+				fmt.Sprintf("status %d, for more than %s", result.status, typed.FormatDuration(maxBusyDuration)))
 		}
 		// The delay equals the time waited so far, clamped to the two bounds, so it grows exponentially. The
 		// ID and time seed the jitter.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // attemptDeadline is an entry in the heap of deadlines. It is obsolete if the attempt's deadline has since
@@ -61,7 +62,7 @@ func (a *assigner) tick(now time.Time) {
 		}
 		text := fmt.Sprintf(
 			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)",
-			awaitedEvent, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
+			awaitedEvent, typed.FormatDuration(attemptTimeout(a.retryPolicyFor(d.attempt).spec)),
 		)
 		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}

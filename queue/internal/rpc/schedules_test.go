@@ -61,7 +61,7 @@ func TestFillScheduleDetails(t *testing.T) {
 		}, "img:2", ""},
 		{"no fallback to Default for a deleted job", &wire.JobSchedule{
 			Job: "rose", Schedule: []byte(`{"Schedule":"0 0 * * *"}`), CallerKind: internalCaller,
-		}, `"Schedule":"0 0 * * *"`, "no job rose any more"},
+		}, `"Schedule":"0 0 * * *"`, "job rose no longer exists"},
 	} {
 		fillScheduleDetails(catalog, []*wire.JobSchedule{c.schedule})
 		if !strings.Contains(string(c.schedule.GetSchedule()), c.wantText) ||
