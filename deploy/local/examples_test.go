@@ -93,7 +93,7 @@ func TestManifestToleratesEncodingsAndLineEndings(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct{ saved, want string }{
-		"copied with its fence":       {"```yaml\n" + text + "```\n", ":1: is a fence of Markdown"},
+		"copied with its fence":       {"```yaml\n" + text + "```\n", ":1: is a Markdown code fence"},
 		"copied from a web page":      {strings.Replace(text, "name: ", "name:\u00a0", 1), "has a no-break space"},
 		"by an editor that sets tabs": {strings.ReplaceAll(text, "\n  ", "\n\t"), "is indented with a tab"},
 	} {

@@ -410,7 +410,7 @@ func TestInvalidSettingAbortsStartup(t *testing.T) {
 		t.Fatal("startup was not aborted")
 	}
 	if status, text := s.cmd.ProcessState.ExitCode(), s.output.String(); status != 1 ||
-		!strings.Contains(text, ": it ends again and again (exit status 1): reading EDGE_FRONT: expected true/false") {
+		!strings.Contains(text, ": it keeps exiting (exit status 1): reading EDGE_FRONT: expected true/false") {
 		t.Errorf("status %d:\n%s", status, text)
 	}
 }
@@ -442,7 +442,7 @@ func TestChangedQueueNodeCountRequiresCleanFlag(t *testing.T) {
 	s.start("-f", overlay)
 	<-s.exited
 	if code := s.cmd.ProcessState.ExitCode(); code != 1 ||
-		!strings.Contains(s.output.String(), "holds the data of 3 queue nodes, the manifest asks for 1") {
+		!strings.Contains(s.output.String(), "holds the data of 3 queue nodes, but the manifest specifies 1") {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
 	s.start("-f", overlay, "--clean")
@@ -551,7 +551,7 @@ func TestCommandLines(t *testing.T) {
 		want         string
 	}{
 		{[]string{"validate", "-f", missingProgramManifest}, 0,
-			"warning: functions.shop: " + filepath.Dir(missingProgramManifest) + "/bin/shop is not there\nok: "},
+			"warning: functions.shop: " + filepath.Dir(missingProgramManifest) + "/bin/shop does not exist\nok: "},
 		{[]string{"validate", "-f", s.manifestPath}, 0, "ok: slimfaas-local with 1 functions, 1 processes"},
 		{[]string{"validate", "-f", s.manifestPath + "," + invalidManifest}, 2,
 			"functions.hello.annotations.SlimFaas/ReplicasMin"},

@@ -36,13 +36,14 @@ func main() {
 // run executes `release make` or `release push`.
 func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("release", flag.ExitOnError)
-	version := flags.String("version", "", "the release, as in v0.1.0")
-	root := flags.String("root", "../..", "the clone")
-	out := flags.String("out", "dist", "the folder to fill, or to publish from; seen from the clone")
-	hostPlatformOnly := flags.Bool("here", false, "only the archives and packages for this kind of machine, to test them")
-	images := flags.String("images", "", "where the images are published, as in ghcr.io/slimfaas")
+	version := flags.String("version", "", "version to release, such as v0.1.0")
+	root := flags.String("root", "../..", "root directory of the clone")
+	out := flags.String("out", "dist", "directory to write to or publish from, relative to the clone")
+	hostPlatformOnly := flags.Bool("here", false,
+		"build archives and packages only for this machine's platform, for testing")
+	images := flags.String("images", "", "registry path to publish the images to, such as ghcr.io/slimfaas")
 	if len(args) == 0 {
-		return errors.New("say `release make` or `release push`")
+		return errors.New("expected `release make` or `release push`")
 	}
 	_ = flags.Parse(args[1:]) // exits on error
 	r := &release{version: *version, imageRepo: *images}
@@ -56,10 +57,10 @@ func run(ctx context.Context, args []string) error {
 		r.outDir = filepath.Join(r.root, r.outDir)
 	}
 	if !versionPattern.MatchString(r.version) {
-		return fmt.Errorf("VERSION=%s is no version of a release: write one such as v0.1.0", r.version)
+		return fmt.Errorf("VERSION=%s is not a release version: expected one such as v0.1.0", r.version)
 	}
 	if r.imageRepo == "" {
-		return errors.New("-images is missing: where are they published?")
+		return errors.New("-images is required: the registry path to publish the images to")
 	}
 	switch args[0] {
 	case "make":
@@ -73,7 +74,7 @@ func run(ctx context.Context, args []string) error {
 	case "push":
 		return r.pushImages(ctx)
 	}
-	return fmt.Errorf("release %s is unknown: there are make and push", args[0])
+	return fmt.Errorf("unknown command %s: expected make or push", args[0])
 }
 
 // versionPattern matches semantic versions that archives, packages, charts and Go modules all interpret in
@@ -149,7 +150,7 @@ func (r *release) sourceDate(ctx context.Context) (time.Time, error) {
 		if uncommittedChanges, err := r.runCommand(ctx, nil, "git", "status", "--porcelain"); err != nil {
 			return time.Time{}, err
 		} else if uncommittedChanges != "" {
-			fmt.Fprintln(os.Stderr, "release: some changes belong to no commit, so nobody can make this release again")
+			fmt.Fprintln(os.Stderr, "release: the working tree has uncommitted changes, so this release is not reproducible")
 		}
 	}
 	seconds, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)

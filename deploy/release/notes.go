@@ -38,7 +38,7 @@ func (r *release) writeNotes(ctx context.Context) error {
 	baseURL := "https://github.com/slimfaas/slimfaas/blob/" + r.version + "/"
 	intro := "[How to install it](" + baseURL + "docs/getting-started/install.md), and [how to upgrade](" + baseURL +
 		"docs/operations/upgrade.md).\n\n"
-	return r.writeText(notesFile, intro+"## What behaves otherwise\n\n"+makeLinksAbsolute(changes, baseURL)+
+	return r.writeText(notesFile, intro+"## Changes in behaviour\n\n"+makeLinksAbsolute(changes, baseURL)+
 		"\n\n## Commits since "+previousRelease+"\n\n"+commits)
 }
 

@@ -56,8 +56,8 @@ func (r *release) writePackage(t target, format string) error {
 		Name: "slimfaas", Arch: t.goarch, Platform: t.goos, Version: r.version, Release: "1", MTime: r.timestamp,
 		Section: "net", Priority: "optional", License: "Apache-2.0", Homepage: "https://github.com/slimfaas/slimfaas",
 		Maintainer: "The SlimFaas authors <slimfaas@users.noreply.github.com>",
-		Description: "HTTP services that sleep when nobody calls them\n" +
-			"SlimFaas wakes them when somebody does, and keeps async calls until they are answered.",
+		Description: "Scale HTTP services to zero and wake them on demand\nSlimFaas starts a service when a request " +
+			"arrives, and stores async calls until they succeed.",
 		Overridables: nfpm.Overridables{
 			Contents: contents, Umask: 0o022,
 			Scripts: nfpm.Scripts{

@@ -63,15 +63,15 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		{"logs edge", "name a function", "no local stack runs in this folder, and Docker does not answer", 1},
 		{"local up", "", "slimfaas.local.yaml: cannot be read", 2},
 		{"local validate", "", "slimfaas.local.yaml: cannot be read", 2},
-		{"local status", "", "no local stack runs here; start one with `slimfaas up`", 1},
-		{"init", "", "says how a web application starts", 2},
+		{"local status", "", "no local stack is running here; start one with `slimfaas up`", 1},
+		{"init", "", "no web application detected", 2},
 		{"sleep f", "name a function", notRunning, 1},
 		{"stop f", "name a function", notRunning, 1},
 		{"restart f", "name a function", notRunning, 1},
 		{"status", "", notRunning, 1},
 		{"top", "", notRunning, 1},
 		{"deploy", "", "`slimfaas up` runs the application", 1},
-		{"up", "", "says how a web application starts", 2},
+		{"up", "", "no web application detected", 2},
 		{"-n team ls", "", "-n needs kubectl", 1},
 	} {
 		words := strings.Fields(c.args)

@@ -53,7 +53,7 @@ func TestWatch(t *testing.T) {
 	}) {
 		t.Fatalf("the change of a file was not seen:\n%s", up.Output())
 	}
-	if n := strings.Count(up.Output(), "starts again"); n != 1 {
+	if n := strings.Count(up.Output(), "server.js has changed"); n != 1 {
 		t.Errorf("started again %d times:\n%s", n, up.Output())
 	}
 }

@@ -248,7 +248,7 @@ func addObjectFacts(value any, owner string, facts Facts) {
 }
 
 var validationErrorPattern = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): ` +
-	`(?:(unknown key; known here: )(.*)|must be a (single value|list).*)$`)
+	`(?:(unknown key; valid keys: )(.*)|must be a (single value|list).*)$`)
 
 // addManifestFacts adds the keys of the local manifest. It discovers them level by level: given an unknown
 // key, `local validate` lists the keys that are valid in its place.

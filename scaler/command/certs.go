@@ -14,17 +14,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const certsUsage = `scaler certs makes the secrets of an installation: in Kubernetes in the
-namespace it runs in, or with --dir in folders.
+const certsUsage = `scaler certs creates the secrets of an installation: as Kubernetes Secrets in the
+namespace that it runs in, or with --dir as files.
 
-  scaler certs init              make the Secrets slimfaas-ca, slimfaas-bus and slimfaas-tls where
-                                 they are not there yet
-  scaler certs renew [--force]   replace the certificates when less than a third of their life is
-                                 left; programs read them again
-  scaler certs init --dir DIR    make and renew what each program reads in a folder of its own:
-                                 DIR/edge, queue, scaler and docker-driver.
-                                 DIR/ca keeps the authority, for this command alone. It runs as
-                                 root, for the others run as user 65532.
+  scaler certs init              create the Secrets slimfaas-ca, slimfaas-bus and slimfaas-tls
+                                 if they do not exist
+  scaler certs renew [--force]   replace the certificates if less than a third of their lifetime
+                                 is left; the programs reload them
+  scaler certs init --dir DIR    create or renew each program's secrets in DIR/edge, DIR/queue,
+                                 DIR/scaler and DIR/docker-driver. DIR/ca holds the CA, which only
+                                 this command reads. Run it as root, so that it can give the files
+                                 to user 65532, which the programs run as.
 
 Settings: SCALER_KUBECONFIG, SCALER_OWN_NAMESPACE, LOG_LEVEL, LOG_FORMAT.
 `
@@ -65,7 +65,7 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	case args[0] == "renew" && (len(args) == 1 || len(args) == 2 && args[1] == "--force"):
 		return certs.Renew(ctx, driver, time.Now(), len(args) == 2, log)
 	}
-	return program.UsageErrorf("unknown: scaler certs %q; try scaler certs --help", args)
+	return program.UsageErrorf("unknown arguments %q; see scaler certs --help", args)
 }
 
 // normalizeFlags rewrites -flag as --flag, so that both forms are accepted, as in the other commands.

@@ -36,14 +36,14 @@ type config struct {
 }
 
 type orchestratorConfig struct {
-	Kind           string   `env:"ORCHESTRATOR" envDefault:"process" alias:"SlimFaas__Orchestrator" doc:"What runs the functions: process (bin/local), docker (through scaler docker-driver) or kubernetes."`
-	ProcessSocket  string   `env:"PROCESS_SOCKET" doc:"Path of the unix socket of bin/local, needed with process. With docker, empty: that of docker-driver in SCALER_DOCKER_DIR."`
-	Namespaces     []string `env:"NAMESPACES" alias:"SlimFaas__Namespace" doc:"Kubernetes namespaces of the functions, comma-separated, or * for all. Empty: the one this scaler runs in. With more than one, functions are called name.namespace. For docker-driver: the value of the label SlimFaas/Namespace; empty: default."`
-	Hosts          []string `env:"HOSTS" doc:"Which namespaces may use which host names for their functions (SlimFaas/Host): comma list of namespace=host, as in team-a=*.a.example.com,team-b=shop.example.com. A listed namespace uses only its own names. Other namespaces may take unlisted names, and the first keeps a name."`
-	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Let replicas and runs use private functions, jobs and data of every namespace, and publish events to all namespaces."`
-	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace this scaler runs in: of its Lease and its neighbours' pods. Empty: the pod's, else the kubeconfig's."`
-	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Jobs that no CronJob and no container describes, as JSON (docs/guides/jobs.md). With Docker, docker-driver reads them."`
-	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig. Empty: the pod's service account, else what kubectl would use."`
+	Kind           string   `env:"ORCHESTRATOR" envDefault:"process" alias:"SlimFaas__Orchestrator" doc:"Orchestrator that runs the functions: process (the local supervisor), docker (through scaler docker-driver) or kubernetes."`
+	ProcessSocket  string   `env:"PROCESS_SOCKET" doc:"Path of the local supervisor's Unix socket. Required for the process orchestrator. For the docker orchestrator, it defaults to docker-driver's socket in SCALER_DOCKER_DIR."`
+	Namespaces     []string `env:"NAMESPACES" alias:"SlimFaas__Namespace" doc:"Comma-separated Kubernetes namespaces to watch for functions, or * for all. If empty, the scaler's own namespace. With more than one, functions are named name.namespace. For docker-driver, the value of the SlimFaas/Namespace label to match (default if empty)."`
+	Hosts          []string `env:"HOSTS" doc:"Host names (SlimFaas/Host) that each namespace may use for its functions, as comma-separated namespace=host pairs, such as team-a=*.a.example.com,team-b=shop.example.com. A listed namespace may use only its own names. Other namespaces may use any unlisted name; the first to claim a name keeps it."`
+	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Allow replicas and job runs to use the private functions, jobs and data of every namespace, and to publish events to all namespaces."`
+	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace that the scaler runs in, which holds its Lease and the other SlimFaas pods. If empty, the pod's namespace, or else the kubeconfig's."`
+	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Job definitions as JSON, for jobs that are not defined by a CronJob or a container (docs/guides/jobs.md). On Docker, set it on docker-driver."`
+	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig file. If empty, the scaler uses the pod's service account, or else the kubeconfig that kubectl would use."`
 }
 
 // Values of SCALER_ORCHESTRATOR.
@@ -59,7 +59,8 @@ func (c *orchestratorConfig) Validate() error {
 	switch c.Kind {
 	case kindProcess:
 		if c.ProcessSocket == "" {
-			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket",
+			return fmt.Errorf(
+				"%sPROCESS_SOCKET is not set: the process orchestrator needs the path of the supervisor's Unix socket",
 				envPrefix)
 		}
 		return nil

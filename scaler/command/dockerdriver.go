@@ -21,21 +21,21 @@ import (
 const dockerDriverUsage = `scaler docker-driver starts, stops and clones containers for the
 scalers, and runs jobs in containers. It is the only program that needs the Docker socket.
 
-  scaler docker-driver                 run: serve scalers on a unix socket in SCALER_DOCKER_DIR
-  scaler docker-driver -- COMMAND…     the same, and beside it a command, as user 65532 where this
-                                       is root; they end together
-  scaler docker-driver health          ask the one that runs there: ends 0 or 1
-  scaler docker-driver sweep [--all]   remove the clones and runs that a killed installation left;
-                                       --all: all on the engine
+  scaler docker-driver                 serve the scalers on a Unix socket in SCALER_DOCKER_DIR
+  scaler docker-driver -- COMMAND…     also run COMMAND (as user 65532 if started as root);
+                                       when either exits, the other is stopped
+  scaler docker-driver health          check the running docker-driver: exits with 0 or 1
+  scaler docker-driver sweep [--all]   remove the clones and job runs left by a killed installation;
+                                       with --all, those of every installation on this engine
 
 Settings: DOCKER_HOST, SCALER_DOCKER_DIR, SCALER_DOCKER_NETWORKS, SCALER_NAMESPACES,
-SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR
-(its token-local is what scalers present), LOG_LEVEL, LOG_FORMAT; see docs/configuration.md.
+SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR (its file token-local authenticates the scalers),
+LOG_LEVEL, LOG_FORMAT; see docs/configuration.md.
 `
 
 type dockerConfig struct {
-	Dir      string   `env:"DOCKER_DIR" envDefault:"/run/slimfaas" doc:"Directory of the unix socket on which scaler docker-driver serves the scalers, and of the names of what users stopped. With docker the scalers mount it, too."`
-	Networks []string `env:"DOCKER_NETWORKS" doc:"Docker networks that functions are called on, comma-separated, the best first; edges must be on them. Empty: those of docker-driver's own container."`
+	Dir      string   `env:"DOCKER_DIR" envDefault:"/run/slimfaas" doc:"Directory of the Unix socket on which docker-driver serves the scalers, and of its list of manually stopped functions. The scalers must mount the same directory."`
+	Networks []string `env:"DOCKER_NETWORKS" doc:"Comma-separated Docker networks on which functions are called, in order of preference. The edges must be attached to them. If empty, the networks of docker-driver's own container."`
 }
 
 // runDockerDriver implements "scaler docker-driver".
@@ -69,10 +69,11 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		args, childArgs = nil, args[1:]
 	}
 	if len(args) > 1 || len(args) == 1 && args[0] != "health" {
-		return program.UsageErrorf("unknown: scaler docker-driver %q; try scaler docker-driver --help", args)
+		return program.UsageErrorf("unknown arguments %q; see scaler docker-driver --help", args)
 	}
 	if cfg.Shared.SecretsDir == "" {
-		return fmt.Errorf("%sSECRETS_DIR is empty: its file %s is what scalers must present", envPrefix, keys.AgentTokenFile)
+		return fmt.Errorf("%sSECRETS_DIR is not set: docker-driver needs its file %s to authenticate the scalers",
+			envPrefix, keys.AgentTokenFile)
 	}
 	token, err := secret.Read(cfg.Shared.SecretsDir, keys.AgentTokenFile)
 	if err != nil {
@@ -86,7 +87,8 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		return err
 	}
 	if len(cfg.Shared.Namespaces) > 1 {
-		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace",
+		return fmt.Errorf(
+			"%sNAMESPACES lists %d namespaces: Docker supports only one, the value of the label SlimFaas/Namespace",
 			envPrefix, len(cfg.Shared.Namespaces))
 	}
 	log, err := obs.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)

@@ -12,14 +12,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const usage = `scaler wakes functions, puts them to sleep, and keeps the table of where they are.
+const usage = `scaler wakes functions, scales them, puts them to sleep, and publishes their replicas' addresses.
 
-  scaler                 run
-  scaler certs           make the secrets of an installation in Kubernetes, and renew its certificates
-  scaler docker-driver   start, stop and clone containers for the scalers: the only one with the Docker socket
-  scaler health          ask this scaler's /ready: ends 0 or 1
-  scaler config-doc      print the table of settings for docs/configuration.md
-  scaler version         say which build this is
+  scaler                 run the scaler
+  scaler certs           create an installation's secrets and renew its certificates
+  scaler docker-driver   start, stop and clone containers for the scalers (needs the Docker socket)
+  scaler health          check this scaler's /ready endpoint: exits with 0 or 1
+  scaler config-doc      print the settings as a Markdown table
+  scaler version         print the version
 
 Settings are environment variables named SCALER_…; see docs/configuration.md.
 `

@@ -53,7 +53,7 @@ func (e *FieldError) Error() string {
 type ZoneError struct{ Zone string }
 
 func (e *ZoneError) Error() string {
-	return fmt.Sprintf("time zone %q: expected a name of the IANA database, such as Europe/Paris", e.Zone)
+	return fmt.Sprintf("time zone %q: expected an IANA time zone, such as Europe/Paris", e.Zone)
 }
 
 // Parse parses a cron expression for the named time zone; an empty zone means UTC. The error is a *FieldError
@@ -64,8 +64,8 @@ func Parse(expression, zone string) (Schedule, error) {
 		fieldTexts = strings.Fields(macros[strings.ToLower(fieldTexts[0])])
 	}
 	if len(fieldTexts) != len(fieldSpecs) {
-		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5, minute hour day-of-month month day-of-week, "+
-			"or @daily and the like", expression, len(fieldTexts))
+		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5 (minute hour day-of-month month day-of-week), "+
+			"or a macro such as @daily", expression, len(fieldTexts))
 	}
 	var bits [len(fieldSpecs)]uint64
 	for i, text := range fieldTexts {
@@ -191,7 +191,7 @@ func (f fieldSpec) describeSyntax() string {
 	} else if f.valueNames != "" {
 		names = " or names such as JAN"
 	}
-	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas",
+	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, separated by commas",
 		f.min, f.max, names)
 }
 

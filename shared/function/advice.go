@@ -23,15 +23,15 @@ func ServiceWarning(service string) string {
 // UnscalableWarning returns the warning text for annotated pods whose owner, such as "Rollout shop", is of a
 // kind that SlimFaas cannot scale.
 func UnscalableWarning(owner string) string {
-	return owner + " is annotated with " + AnnotationFunction + " but is no function: SlimFaas can scale only " +
-		"Deployments and StatefulSets of apps/v1"
+	return owner + " is annotated with " + AnnotationFunction + " but is not a function: " +
+		"SlimFaas can scale only Deployments and StatefulSets of apps/v1"
 }
 
 // DependentServiceWarning returns the warning text for a function that is a dependency of the named Compose
 // service, where that service is not itself a function.
 func DependentServiceWarning(service string) string {
-	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
-		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
+	return "service " + service + " depends on it but is not a function, so its connections neither wake the function " +
+		"nor keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
 }
 
 // IsSlimFaasImage reports whether an image is that of SlimFaas itself. Containers of such an image may depend

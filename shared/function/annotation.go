@@ -140,7 +140,7 @@ func Warnings(name string, annotations map[string]string) []string {
 		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
 		case slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key):
 		case slices.Contains(unsupportedKeys, key):
-			diag.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored",
+			diag.addWarning("%s is ignored: durable streams are not supported; %s subscribes to events, which are not stored",
 				key, AnnotationSubscribeEvents)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
 			diag.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
@@ -158,8 +158,8 @@ func Warnings(name string, annotations map[string]string) []string {
 
 func parseSpecification(name string, annotations map[string]string, diag *diagnostics) Specification {
 	if !ValidName(name) {
-		diag.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
-			"digit or '_', at most 253 characters; on Docker, add a label app with such a name")
+		diag.addProblem("name", name, "lowercase letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
+			"digit or '_', at most 253 characters; on Docker, set the label app to such a name")
 	}
 	// The reader's method whole reads an integer, and word reads an enum. Their second argument is the
 	// default, and the last argument of atLeast is the unit, if any.
@@ -204,17 +204,19 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.KeepPrefix = reader.boolean(AnnotationKeepPrefix, false)
 	spec.FixPaths = reader.boolean(AnnotationFixPaths, false)
 	if spec.KeepPrefix && spec.FixPaths {
-		reader.diag.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them",
+		reader.diag.addWarning(
+			"%s has no effect together with %s: the function receives full paths and responds with full paths",
 			AnnotationFixPaths, AnnotationKeepPrefix)
 	}
 	spec.AsyncPaths, spec.AsyncStatuses = reader.readAsyncPaths()
 	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
-		reader.diag.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)",
+		reader.diag.addWarning("%s applies only to calls by host name, and the function has none (%s)",
 			AnnotationAsyncPaths, AnnotationHost)
 	}
 	spec.AsyncExcept = reader.readFilters(AnnotationAsyncExcept)
 	if len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
-		reader.diag.addWarning("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
+		reader.diag.addWarning("%s has no effect: it lists exceptions to %s, which is not set",
+			AnnotationAsyncExcept, AnnotationAsyncPaths)
 	}
 	spec.MaxBodySize = reader.readSize(AnnotationMaxBodySize)
 	spec.SessionAffinity = reader.readSessionAffinity()

@@ -63,7 +63,7 @@ func TestScalarAnnotations(t *testing.T) {
 		{"CallerIdleTimeout", " 0 ", func(s specification) any { return s.CallerIdleTimeout }, function.NoTimeout, ""},
 		{"CallerIdleTimeout", "-1s", func(s specification) any {
 			return s.CallerIdleTimeout
-		}, time.Duration(0), "a time of a second or more"},
+		}, time.Duration(0), "a duration of at least 1s"},
 		{"Host", "*.Shop.example.com", func(s specification) any {
 			return strings.Join(s.Hosts, " ")
 		}, "*.shop.example.com", ""},
@@ -277,11 +277,11 @@ func TestWarnings(t *testing.T) {
 		{"SlimFaas/ExcludeDeploymentsFromVisibilityPrivate", "a,b", "put SlimFaas/DefaultTrust: Untrusted"},
 		{"SlimFaas/PublishedPorts", "[]", ""},
 		{"SlimFaasOther", "", ""},
-		{"SlimFaas/DependsOn", `[a,b]`, "no JSON array"},
-		{"SlimFaas/RequireKey", "no", "write false"},
-		{"SlimFaas/DefaultVisibility", "Privat", "taken for Private: expected Public or Private"},
-		{"SlimFaas/DefaultTrust", "no", "taken for Untrusted"},
-		{"SlimFaas/SubscribeStream", "orders", "not built yet"},
+		{"SlimFaas/DependsOn", `[a,b]`, "not a JSON array"},
+		{"SlimFaas/RequireKey", "no", "set it to false"},
+		{"SlimFaas/DefaultVisibility", "Privat", "treated as Private: expected Public or Private"},
+		{"SlimFaas/DefaultTrust", "no", "treated as Untrusted"},
+		{"SlimFaas/SubscribeStream", "orders", "not supported"},
 		{"SlimFaas/SubscribeEvents", "Privat:x", "did you mean Private:x?"},
 		{"SlimFaas/SubscribeEvents", "pubic : x", "did you mean Public:x?"},
 		{"SlimFaas/SubscribeEvents", "s3:ObjectCreated:Put,urn:shop:order,__keyspace@0__:cart,arn:aws:s3", ""},
@@ -298,8 +298,8 @@ func TestWarnings(t *testing.T) {
 		{"SlimFaas/Scale", `{"ReplicaMax":3,"Triggers":[],"Behavior":{}}`, ""},
 		{"SlimFaas/NoWakeUserAgents", "UptimeRobot=503", "200 to 299"},
 		{"SlimFaas/NoWakeUserAgents", "UptimeRobot=200", ""},
-		{"SlimFaas/AsyncExcept", "/check", "names no path"},
-		{"SlimFaas/Scale", `{"Target":{}}`, "Target is without effect"},
+		{"SlimFaas/AsyncExcept", "/check", "which is not set"},
+		{"SlimFaas/Scale", `{"Target":{}}`, "Target has no effect"},
 	} {
 		warnings := function.Warnings("f", map[string]string{tt.key: tt.value})
 		if tt.want == "" && len(warnings) == 0 {

@@ -61,7 +61,7 @@ func (a annotationSet) word(key string, defaultValue, safeIndex int, words ...st
 	if i := enumIndex(text, words...); i >= 0 {
 		return i
 	}
-	a.diag.addWarning("%s=%q is taken for %s: expected %s",
+	a.diag.addWarning("%s=%q is treated as %s: expected %s",
 		key, truncate(text), words[safeIndex], strings.Join(words, " or "))
 	return safeIndex
 }
@@ -119,7 +119,7 @@ func hasPathParameters(item string) bool {
 func (a annotationSet) stringList(key string) []string {
 	names, _ := a.listItems(key)
 	if len(names) > 0 && strings.HasPrefix(names[0], "[") {
-		a.diag.addWarning("%s is a list, and no JSON array of texts: write name,name", key)
+		a.diag.addWarning("%s is a comma-separated list, not a JSON array of strings: write name,name", key)
 	}
 	return names
 }
@@ -148,7 +148,7 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 			a.warnMisspelledVisibility(item)
 		}
 		if name == "" {
-			a.diag.addWarning("%s: %q names no event", AnnotationSubscribeEvents, truncate(item))
+			a.diag.addWarning("%s: %q has no event name", AnnotationSubscribeEvents, truncate(item))
 			continue
 		}
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
@@ -181,8 +181,8 @@ func (a annotationSet) readHosts() []string {
 			continue
 		}
 		if IsReservedHost(host) {
-			a.warnIgnoredHost(item, "a name that is nobody else's: no address, no single label, "+
-				"and none in a cluster (*.svc, *.cluster.local)")
+			a.warnIgnoredHost(item,
+				"a fully qualified host name, not an IP address, a single label or a cluster name (*.svc, *.cluster.local)")
 			continue
 		}
 		if !slices.Contains(hosts, host) {
@@ -227,8 +227,8 @@ func (a annotationSet) readRequireKey() (required bool, keyHolders []string) {
 	case strings.EqualFold(keyHolders[0], "false"):
 		return false, nil
 	default:
-		a.diag.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; "+
-			"to ask for no key, write false", AnnotationRequireKey, keyHolders[0])
+		a.diag.addWarning("%s: %q is read as the name of an API key, so only that key may call; to require no key, "+
+			"set it to false", AnnotationRequireKey, keyHolders[0])
 	}
 	return true, keyHolders
 }
@@ -256,7 +256,7 @@ func (a annotationSet) readNoWakePaths() []string {
 func (a annotationSet) pathPrefix(key, item string) string {
 	path := NormalizePath(item)
 	if path == "" && item != "/" {
-		a.diag.addWarning("%s: %q names no path; \"/\" is every path", key, truncate(item))
+		a.diag.addWarning(`%s: %q has no path; use "/" for every path`, key, truncate(item))
 	}
 	return path
 }
@@ -313,7 +313,7 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 	case err != nil:
 		return item, 0
 	case status < 200 || status > 299:
-		a.diag.addWarning("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
+		a.diag.addWarning("%s: %q is read as a literal path, because = can only be followed by a status from 200 to 299",
 			key, truncate(item))
 		return item, 0
 	}
@@ -336,8 +336,8 @@ func (a annotationSet) readFilters(key string) []RequestFilter {
 		}
 		f.Header, f.Value = strings.TrimSpace(f.Header), strings.TrimSpace(f.Value)
 		if f.Path+f.Query+f.Header == "" {
-			a.diag.addProblem(key, item, "a path, a parameter of the query or a header, "+
-				"as in /hooks/check, ?validationToken or header:aeg-event-type=SubscriptionValidation")
+			a.diag.addProblem(key, item, "a path, a query parameter or a header, such as /hooks/check, "+
+				"?validationToken or header:aeg-event-type=SubscriptionValidation")
 			continue
 		}
 		filters = append(filters, f)
@@ -361,7 +361,7 @@ func (a annotationSet) readSessionAffinity() string {
 		return kind + ":" + header
 	}
 	a.diag.addProblem(AnnotationSessionAffinity, text,
-		"cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
+		"cookie, client, or header:NAME, such as header:Mcp-Session-Id")
 	return ""
 }
 
@@ -374,7 +374,7 @@ func (a annotationSet) readSize(key string) int64 {
 	}
 	size, ok := typed.Size(text)
 	if !ok || size == 0 {
-		a.diag.addProblem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
+		a.diag.addProblem(key, text, "a size above 0 in bytes, such as 500000, 64Mi or 2Gi")
 	}
 	return size
 }
@@ -388,7 +388,7 @@ func (a annotationSet) readDuration(key string) time.Duration {
 	}
 	d, ok := typed.Duration(text, time.Second)
 	if !ok || d < time.Second {
-		a.diag.addProblem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
+		a.diag.addProblem(key, text, "a duration of at least 1s, such as 90s, 10m or 1h30m")
 		return 0
 	}
 	return d

@@ -112,7 +112,7 @@ func readScale(text string, diag *diagnostics) *Scale {
 			Source:     s.text("Source", ""),
 		}
 		if trigger.Query == "" || trigger.Threshold <= 0 {
-			diag.addWarning("%s is without effect: it needs a Query and a Threshold above 0", s.path)
+			diag.addWarning("%s has no effect: it needs a Query and a Threshold above 0", s.path)
 		}
 		if trigger.Source != "" && !slices.ContainsFunc(scale.Sources, func(source Source) bool {
 			return source.Name == trigger.Source
@@ -161,7 +161,7 @@ func readTarget(scale section) *Target {
 	}
 	s.warnUnknownFields()
 	if target == (Target{}) {
-		scale.diag.addWarning("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.path)
+		scale.diag.addWarning("%s has no effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.path)
 		return nil
 	}
 	return &target
@@ -179,13 +179,13 @@ func readSources(scale section) []Source {
 		s.warnUnknownFields()
 		isDuplicate := slices.ContainsFunc(sources, func(other Source) bool { return other.Name == source.Name })
 		if source.Name == "" || utf8.RuneCountInString(source.Name) > maxSourceNameLength || isDuplicate {
-			s.reportInvalid("Name", source.Name, "a name of its own, of at most %d characters", maxSourceNameLength)
+			s.reportInvalid("Name", source.Name, "a unique name of at most %d characters", maxSourceNameLength)
 			continue
 		}
 		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
 			u.User != nil || u.Fragment != "" {
 			// The URL is not quoted, because it may contain a password.
-			s.reportInvalid("Url", "…", "an http or https address without credentials and fragment")
+			s.reportInvalid("Url", "…", "an http or https URL without credentials or a fragment")
 			continue
 		}
 		sources = append(sources, source)
@@ -293,7 +293,7 @@ func ExplainUnsuccessfulStatus(section string, status int, location string) stri
 		location = ", redirected to " + location
 	}
 	return fmt.Sprintf(
-		"status %d%s: the work counts as done with 2xx, and with what %s.HttpStatusSuccess of SlimFaas/Configuration names",
+		"status %d%s: only 2xx and the statuses in %s.HttpStatusSuccess of SlimFaas/Configuration count as success",
 		status, location, section,
 	)
 }

@@ -87,10 +87,10 @@ func TestConfiguration(t *testing.T) {
 		}, "trailing commas"},
 		{"trailing data", `{} {}`, function.Configuration{
 			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
-		}, "something follows"},
+		}, "unexpected data"},
 		{"truncated", `{"DefaultSync":`, function.Configuration{
 			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
-		}, "ends too early"},
+		}, "unexpected end of input"},
 		{"not an object", `[1]`, function.Configuration{
 			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "a JSON object"},
@@ -200,7 +200,7 @@ func TestScale(t *testing.T) {
 			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, "milliseconds from 1000 to 300000"},
 		{"scrape interval too long", `{"ScrapeIntervalMilliseconds":300001}`,
 			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, "milliseconds from 1000 to 300000"},
-		{"truncated JSON", `{"Triggers":[`, nil, "ends too early"},
+		{"truncated JSON", `{"Triggers":[`, nil, "unexpected end of input"},
 		{"case-insensitive and numeric enum values",
 			`{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
 			&function.Scale{Triggers: []function.Trigger{
@@ -226,7 +226,7 @@ func TestScale(t *testing.T) {
 			}, ""},
 		{"a source with a password", `{"Sources":[{"Name":"mq","Url":"http://me:secret@mq/"}]}`,
 			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior},
-			`Sources[0].Url="\"…\"": expected an http or https address without credentials`},
+			`Sources[0].Url="\"…\"": expected an http or https URL without credentials`},
 		{"two sources of one name", `{"Sources":[{"Name":"a","Url":"http://a"},{"Name":"a","Url":"http://b"}]}`,
 			&function.Scale{
 				Sources: []function.Source{{Name: "a", URL: "http://a"}}, Triggers: noTriggers, Behavior: defaultBehavior,

@@ -83,9 +83,9 @@ func readHealth(s section) Health {
 	usesHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
 	switch {
 	case h.None && (usesTCP || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
-		s.reportInvalid("none", true, "nothing else beside it that would be asked")
+		s.reportInvalid("none", true, "no other probe setting together with it")
 	case usesTCP && usesHTTP:
-		s.reportInvalid("tcp", true, "no path, headers or contains beside it: these ask by HTTP")
+		s.reportInvalid("tcp", true, "no path, headers or contains together with it, because those are for HTTP probes")
 	case !usesTCP && !h.None && h.Path == "":
 		h.Path = DefaultHealthPath
 	}
@@ -126,7 +126,7 @@ func (s section) texts(name string) map[string]string {
 			text, ok = number.String(), true
 		}
 		if !ok || strings.ContainsAny(text, "\r\n\x00") || !isValidHeaderName(key) {
-			inner.reportInvalid(key, value, "a name of a header and its value, a text on one line")
+			inner.reportInvalid(key, value, "a valid header name, and a value that is a single-line string")
 			continue
 		}
 		headers[key] = text

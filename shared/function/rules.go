@@ -149,7 +149,7 @@ var (
 func describePathProblem(path string) string {
 	switch {
 	case path == "":
-		return "it names no path"
+		return "it has no path"
 	case embeddedKeyword.MatchString(path):
 		return "its path contains the keyword of another rule (separate rules with commas)"
 	case badRelativeStart.MatchString(path):

@@ -43,7 +43,7 @@ func parseJSONAnnotation(key, text string, diag *diagnostics) (section, bool) {
 	if err == nil {
 		_, err = decoder.Token()
 		if err == nil {
-			err = fmt.Errorf("something follows the JSON value at byte %d", decoder.InputOffset())
+			err = fmt.Errorf("unexpected data after the JSON value at byte %d", decoder.InputOffset())
 		} else if errors.Is(err, io.EOF) {
 			err = nil
 		}
@@ -70,7 +70,7 @@ func describeJSONError(err error) string {
 		return fmt.Sprintf("%v, byte %d", err, syntax.Offset)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return "it ends too early"
+		return "unexpected end of input"
 	}
 	return err.Error()
 }
@@ -176,7 +176,7 @@ func (b bounds) String() string {
 		description += fmt.Sprintf(" from %d to %d", b.min, b.max)
 	}
 	if timeUnits[b.unit] != 0 {
-		description += `, or a time such as "90s" or "5m"`
+		description += `, or a duration such as "90s" or "5m"`
 	}
 	return description
 }
@@ -328,7 +328,7 @@ func (s section) text(name, defaultValue string) string {
 	}
 	text, ok := value.(string)
 	if !ok {
-		s.reportInvalid(name, value, "a text in quotes")
+		s.reportInvalid(name, value, "a string")
 		return defaultValue
 	}
 	return text

@@ -225,7 +225,7 @@ func ParseConfigurations(text string) (Configurations, []error) {
 		name := strings.ToLower(rawName)
 		configuration, ok := configurations[name]
 		if !ok {
-			errs = append(errs, fmt.Errorf("schedules of %q: there is no configuration of this name", truncate(rawName)))
+			errs = append(errs, fmt.Errorf("schedules of %q: no job with this name is configured", truncate(rawName)))
 			continue
 		}
 		configuration.Schedules = append(configuration.Schedules, document.Schedules[rawName]...)
@@ -250,13 +250,13 @@ func decodeJSON(text []byte, target any) error {
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		return fmt.Errorf("read the JSON: something follows its end at byte %d", decoder.InputOffset())
+		return fmt.Errorf("parsing JSON: unexpected data after the value at byte %d", decoder.InputOffset())
 	}
 	var typeErr *json.UnmarshalTypeError
 	if errors.As(err, &typeErr) && typeErr.Field != "" {
 		return invalidField(typeErr.Field, typeErr.Value, "%s", jsonTypeName(typeErr.Type.Kind().String()))
 	}
-	return fmt.Errorf("read the JSON: %w", err)
+	return fmt.Errorf("parsing JSON: %w", err)
 }
 
 // jsonTypeName describes the JSON type that corresponds to the name of a reflect.Kind.

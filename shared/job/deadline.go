@@ -30,7 +30,7 @@ func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds
 	}
 	if limit := c.ActiveDeadlineSeconds; limit != nil && *requested > *limit && caller != ConfigurationOwner {
 		return 0, invalidField("ActiveDeadlineSeconds", fmt.Sprint(*requested),
-			"at most %d, as the job's configuration says", *limit)
+			"at most %d, the limit in the job's configuration", *limit)
 	}
 	return *requested, nil
 }

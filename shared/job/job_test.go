@@ -220,7 +220,7 @@ func TestRunDeadline(t *testing.T) {
 func TestParseRequestErrorNamesField(t *testing.T) {
 	for body, want := range map[string]string{
 		``: "EOF", `null`: "null", `[]`: "array", `{"Args":"42"}`: "Args", `{"Args":[1]}`: "Args",
-		`{"BackoffLimit":"1"}`: "BackoffLimit", `{} {}`: "something follows",
+		`{"BackoffLimit":"1"}`: "BackoffLimit", `{} {}`: "unexpected data",
 		`{"Args":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`: "Args",
 	} {
 		if _, err := ParseRequest([]byte(body)); err == nil || !strings.Contains(err.Error(), want) {

@@ -85,7 +85,7 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 	}
 	for i, arg := range run.Args {
 		if strings.ContainsRune(arg, 0) {
-			return Run{}, invalidField(fmt.Sprintf("Args[%d]", i), arg, "text without a NUL character")
+			return Run{}, invalidField(fmt.Sprintf("Args[%d]", i), arg, "a string without NUL characters")
 		}
 	}
 	if request.Image != "" {
@@ -166,18 +166,18 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 			return invalidField(field+".Name", variable.Name, "letters, digits, _, - and ., not beginning with a digit")
 		}
 		if strings.ContainsRune(variable.Value, 0) {
-			return invalidField(field+".Value", variable.Value, "text without a NUL character")
+			return invalidField(field+".Value", variable.Value, "a string without NUL characters")
 		}
 		switch {
 		case variable.countSources() > 1:
 			return invalidField(field, variable.Name, "one of Value, SecretRef, ConfigMapRef, FieldRef and ResourceFieldRef")
 		case caller != ConfigurationOwner && !variable.isLiteral() && !c.allowsReference(variable):
 			return invalidField(field, variable.Name,
-				"a plain value, or a Secret or ConfigMap that the job's configuration names")
+				"a plain value, or a Secret or ConfigMap that the job's configuration refers to")
 		case caller == ExternalCaller && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
 			return configured.Name == variable.Name && configured.isLiteral()
 		}):
-			return invalidField(field+".Name", variable.Name, "a plain variable that the job's configuration has")
+			return invalidField(field+".Name", variable.Name, "a plain variable that the job's configuration defines")
 		}
 	}
 	return nil

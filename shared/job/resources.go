@@ -30,7 +30,7 @@ func (r *Resources) validate() error {
 			quantity, err := resource.ParseQuantity(part.quantities[name])
 			if err != nil || quantity.Sign() < 0 {
 				return invalidField("Resources."+part.name+"."+name, part.quantities[name],
-					"a quantity of Kubernetes, such as 500m or 256Mi")
+					"a Kubernetes quantity, such as 500m or 256Mi")
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func Warnings(annotations map[string]string) []string {
 			slices.Contains(keysReadElsewhere, key) {
 			continue
 		}
-		warnings = append(warnings, unknownKeyWarning(key, "annotation of a job", annotationKeys))
+		warnings = append(warnings, unknownKeyWarning(key, "job annotation", annotationKeys))
 	}
 	return warnings
 }
@@ -42,7 +42,7 @@ func Warnings(annotations map[string]string) []string {
 // unknownKeyWarning returns a warning that name is ignored, and suggests the closest of the known names.
 // keyDescription says what name was expected to be, as in "annotation of a job".
 func unknownKeyWarning(name, keyDescription string, known []string) string {
-	text := fmt.Sprintf("%s is no %s and is ignored", printable.Escape(truncate(name)), keyDescription)
+	text := fmt.Sprintf("%s is not a known %s and is ignored", printable.Escape(truncate(name)), keyDescription)
 	if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
 		text += "; did you mean " + suggestion + "?"
 	}
@@ -62,7 +62,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 			continue
 		}
 		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
-			return fmt.Errorf("%s: there is no such member; did you mean %s?", printable.Escape(truncate(name)), suggestion)
+			return fmt.Errorf("%s: unknown field; did you mean %s?", printable.Escape(truncate(name)), suggestion)
 		}
 	}
 	return nil

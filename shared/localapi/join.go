@@ -32,7 +32,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	// a threat here: the client runs as the same user as the server.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
 		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{
-			Type: wire.LocalJoinEventError, Error: "the body is not what it must be: " + err.Error(),
+			Type: wire.LocalJoinEventError, Error: "invalid request body: " + err.Error(),
 		})
 		return
 	}
@@ -85,11 +85,11 @@ func (j *joinStream) send(message wire.LocalJoined) {
 // Errors returned by Client.Join.
 var (
 	// ErrJoinUnsupported means that the running supervisor is of a release without the join route.
-	ErrJoinUnsupported = errors.New("the stack that runs is of an older release, and takes nothing in")
+	ErrJoinUnsupported = errors.New("the running stack is from an older release and cannot be joined")
 	// ErrSupervisorExited means that the response stream ended after the join was accepted.
-	ErrSupervisorExited = errors.New("the supervisor has ended")
+	ErrSupervisorExited = errors.New("the supervisor has exited")
 	// ErrSupervisorUnavailable means that the supervisor cannot be reached or is stopping.
-	ErrSupervisorUnavailable = errors.New("the supervisor takes nothing any more")
+	ErrSupervisorUnavailable = errors.New("the supervisor is unavailable")
 )
 
 // JoinRejectedError is the preferred name of Refused.
@@ -126,7 +126,7 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 		var failure wire.LocalJoined
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // only for the error message
 		if json.Unmarshal(text, &failure) != nil || failure.Error == "" {
-			failure.Error = fmt.Sprintf("it answered %s: %s", resp.Status, bytes.TrimSpace(text))
+			failure.Error = fmt.Sprintf("it responded with %s: %s", resp.Status, bytes.TrimSpace(text))
 		}
 		return &JoinRejectedError{Status: resp.StatusCode, Reason: failure.Error}
 	}

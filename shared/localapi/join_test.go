@@ -60,7 +60,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	}
 	var refused *JoinRejectedError
 	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/busy"}, nil); !errors.As(err, &refused) ||
-		refused.Status != http.StatusConflict || refused.Reason != "runs already" {
+		refused.Status != http.StatusConflict || refused.Reason != "is already running" {
 		t.Errorf("rejected join: %v", err)
 	}
 	body, err := json.Marshal(map[string]any{"folder": "/busy", "of": "a later release"})

@@ -47,7 +47,7 @@ func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("DELETE "+wire.LocalPathRun, func(w http.ResponseWriter, r *http.Request) {
 		epoch, err := strconv.ParseUint(r.FormValue("epoch"), 10, 64)
 		if err != nil {
-			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or no number"})
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or not a number"})
 			return
 		}
 		if err := s.opts.Runs.DropRun(r.PathValue("name"), epoch); err != nil {
@@ -71,7 +71,7 @@ func (s *Server) outputHandler(
 		tailLines, err := strconv.Atoi(r.FormValue("tail"))
 		if err != nil || tailLines < 0 || tailLines > maxTailLines {
 			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{
-				Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines),
+				Error: "tail must be a number from 0 to " + strconv.Itoa(maxTailLines),
 			})
 			return
 		}

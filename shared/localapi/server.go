@@ -40,10 +40,10 @@ const (
 // revision that the request names.
 var (
 	ErrUnknownFunction = errors.New("no such function")                  // 404
-	ErrStaleEpoch      = errors.New("an epoch above this one was seen")  // 412
+	ErrStaleEpoch      = errors.New("a newer epoch has been seen")       // 412
 	ErrConflict        = errors.New("the workload has another revision") // 409
-	ErrAlreadyRunning  = errors.New("runs already")                      // 409
-	ErrInvalid         = errors.New("cannot be asked for")               // 400
+	ErrAlreadyRunning  = errors.New("is already running")                   // 409
+	ErrInvalid         = errors.New("invalid request")                   // 400
 	ErrStopping        = errors.New("the supervisor is stopping")        // 503
 )
 
@@ -190,7 +190,7 @@ func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, target an
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(target); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
+		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "invalid request body: " + err.Error()})
 		return false
 	}
 	return true

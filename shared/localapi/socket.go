@@ -96,7 +96,7 @@ func (c *Client) Status(ctx context.Context) (wire.LocalStatus, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return status, fmt.Errorf("asking for the status: answered %s", resp.Status)
+		return status, fmt.Errorf("getting the status: unexpected response %s", resp.Status)
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 16<<20)).Decode(&status); err != nil {
 		return status, fmt.Errorf("reading the status: %w", err)
@@ -135,7 +135,7 @@ func (c *Client) Watch(ctx context.Context, onEvent func(wire.LocalEvent) bool) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("watching: answered %s", resp.Status)
+		return fmt.Errorf("watching: unexpected response %s", resp.Status)
 	}
 	decoder := json.NewDecoder(resp.Body)
 	for {
@@ -152,12 +152,12 @@ func (c *Client) Watch(ctx context.Context, onEvent func(wire.LocalEvent) bool) 
 func (c *Client) do(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://local"+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("making a request: %w", err)
+		return nil, fmt.Errorf("creating a request: %w", err)
 	}
 	req.Header.Set("Authorization", "Bearer "+c.token)
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("asking the supervisor: %w", err)
+		return nil, fmt.Errorf("contacting the supervisor: %w", err)
 	}
 	return resp, nil
 }

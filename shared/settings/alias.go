@@ -93,7 +93,7 @@ func (e environment) warningsForUnusedVariables(
 			warnings = append(warnings, warning)
 		case e.valueByName[SharedEnvironmentVariable] == "":
 			if note, ok := explainUnusedDotnetSetting(key, name); ok {
-				warnings = append(warnings, fmt.Sprintf("%s is set and has no meaning for this program: %s", name, note))
+				warnings = append(warnings, fmt.Sprintf("%s is set, but this program ignores it: %s", name, note))
 			}
 		}
 	}

@@ -6,45 +6,47 @@ import "strings"
 // predecessor) is set but this program does not read it. A key is a canonical name (lower case, with ':' for
 // "__"), or a prefix if it ends in ':'. The first match wins, so specific keys come first.
 var unusedDotnetSettingNotes = []struct{ key, note string }{
-	{"slimfaas:allowunsecuressl", "certificates are verified always"},
-	{"slimfaas:enablefront", "there is no switch; activity is always tracked"},
-	{"slimfaas:jobsconfiguration", "the scaler reads it; with Docker, docker-driver does"},
-	{"slimfaas:corsalloworigin", "CORS is the edge's"},
-	{"slimfaas:baseslimdataurl", "queue nodes are named by QUEUE_MEMBERS"},
-	{"slimfaas:basefunctionurl", "the function table holds addresses and ports of replicas"},
-	{"slimfaas:basefunctionpodurl", "the function table holds addresses and ports of replicas"},
-	{"slimfaas:namespace", "the orchestrator's namespace is the scaler's"},
-	{"slimfaas:orchestrator", "the orchestrator is the scaler's"},
+	{"slimfaas:allowunsecuressl", "certificates are always verified"},
+	{"slimfaas:enablefront",
+		"only the edge reads it, as EDGE_FRONT"},
+	{"slimfaas:jobsconfiguration", "only the scaler reads it, or docker-driver on Docker"},
+	{"slimfaas:corsalloworigin", "only the edge reads it"},
+	{"slimfaas:baseslimdataurl", "queue nodes are listed in QUEUE_MEMBERS"},
+	{"slimfaas:basefunctionurl", "the addresses and ports of replicas are discovered automatically"},
+	{"slimfaas:basefunctionpodurl", "the addresses and ports of replicas are discovered automatically"},
+	{"slimfaas:namespace", "only the scaler reads it"},
+	{"slimfaas:orchestrator", "only the scaler reads it"},
 	{"slimfaas:podscaledupbydefaultwheninfrastructurehasnevercalled",
-		"a function seen for the first time counts as active at that moment"},
-	{"slimfaas:websocketport", "WebSocket clients are the edge's"},
-	{"slimfaas:local:", "the orchestrator Local does not exist"},
-	{"slimfaas:process:", "the scaler is given SCALER_PROCESS_SOCKET"},
-	{"slimfaas:metricsscraping:", "metrics are not scraped"},
-	{"slimfaas:ratelimiting:", "limits are the edge's and count requests, not processor load"},
-	{"slimfaas:statusstream:", "the status stream is the edge's"},
-	{"slimfaas:trustedproxies", "callers come to the edge"},
-	{"slimfaas:kubernetesskiptlsverify", "certificates are verified always"},
-	{"slimfaas:kuberneteswatch:", "the cluster is always watched, and needs no settings for it"},
-	{"slimfaas:exposelogs", "logs of functions are not shown yet"},
-	{"slimfaas:exposedatametadata", "operators see how much data there is, on the live page"},
-	{"slimfaas:deadletterqueue:", "dead calls are always kept, and only operators see them (docs/guides/async-calls.md)"},
-	{"slimfaas:streams:", "there are no durable streams yet"},
-	{"slimfaas:asyncbodyoffloadthresholdbytes", "the queue stores a body with its call, whatever its size"},
-	{"slimfaas:", "the original does not know it either, as of its release 0.88"},
-	{"slimdata:directory", "state on disk is the queue's (QUEUE_DATA_DIR)"},
-	{"slimdata:allowcoldstart", "queue nodes bootstrap from QUEUE_MEMBERS, the same on every node"},
-	{"slimdata:", "the queue replaced SlimData; see docs/configuration.md, QUEUE_"},
-	{"workers:", "nothing polls at a fixed pace; every hand-over is an event"},
+		"a newly discovered function counts as active, and stays awake until its idle timeout"},
+	{"slimfaas:websocketport", "WebSocket workers connect to the edge"},
+	{"slimfaas:local:", "there is no Local orchestrator; use `slimfaas up` to run functions as local processes"},
+	{"slimfaas:process:", "the process orchestrator is configured on the scaler, with SCALER_PROCESS_SOCKET"},
+	{"slimfaas:metricsscraping:", "the scaler scrapes the metrics that SlimFaas/Scale triggers query, with fixed limits"},
+	{"slimfaas:ratelimiting:", "CPU-based rate limiting is configured on the edge, with EDGE_RATE_LIMIT"},
+	{"slimfaas:statusstream:", "the edge serves the status stream"},
+	{"slimfaas:trustedproxies", "only the edge reads it"},
+	{"slimfaas:kubernetesskiptlsverify", "certificates are always verified"},
+	{"slimfaas:kuberneteswatch:", "the cluster is always watched, which needs no settings"},
+	{"slimfaas:exposelogs", "operators can always read logs, with `slimfaas logs` or in the dashboard"},
+	{"slimfaas:exposedatametadata", "operators can always see stored data, with `slimfaas data` or in the dashboard"},
+	{"slimfaas:deadletterqueue:",
+		"dead letters are always kept, and only operators see them (docs/guides/async-calls.md)"},
+	{"slimfaas:streams:", "durable streams are not supported"},
+	{"slimfaas:asyncbodyoffloadthresholdbytes", "the queue stores request bodies itself, whatever their size"},
+	{"slimfaas:", "SlimFaas for .NET 0.88 does not have this setting either"},
+	{"slimdata:directory", "only the queue stores state on disk (QUEUE_DATA_DIR)"},
+	{"slimdata:allowcoldstart", "queue nodes bootstrap from QUEUE_MEMBERS, which must be the same on every node"},
+	{"slimdata:", "the queue replaces SlimData; see the QUEUE_ settings in docs/configuration.md"},
+	{"workers:", "the programs react to events, so there are no polling intervals to set"},
 	{"raftclienthandler:", "the connections between queue nodes have no settings"},
-	{"data:defaultvisibility", "the data routes are the edge's"},
+	{"data:defaultvisibility", "only the edge reads it"},
 	{"opentelemetry:", "the edge exports traces to OTEL_EXPORTER_OTLP_ENDPOINT, " +
-		"by OTLP over HTTP (port 4318 of a collector) and not by gRPC (4317)"},
-	{"kestrel:", "limits of HTTP are the edge's"},
-	{"usekubeconfig", "the way to the cluster is the scaler's"},
-	{"allowedhosts", "every host name is served"},
-	{"logging:loglevel:", "there is one level for all: LOG_LEVEL"},
-	{"aspnetcore_environment", "there are no profiles"},
+		"using OTLP over HTTP (port 4318 of a collector), not gRPC (4317)"},
+	{"kestrel:", "HTTP limits are configured on the edge; see the EDGE_ settings in docs/configuration.md"},
+	{"usekubeconfig", "the scaler uses its service account, or the kubeconfig in SCALER_KUBECONFIG"},
+	{"allowedhosts", "the edge accepts every host name, unless EDGE_STRICT_ORIGINS is set"},
+	{"logging:loglevel:", "a single level applies to the whole program: LOG_LEVEL"},
+	{"aspnetcore_environment", "there are no environment profiles"},
 }
 
 // obsoleteDotnetNames maps names that SlimFaas for .NET itself no longer reads to their replacements, or to
@@ -79,9 +81,9 @@ var obsoleteDotnetNames = map[string]string{
 func explainUnusedDotnetSetting(canonicalKey, name string) (string, bool) {
 	if replacement, ok := obsoleteDotnetNames[name]; ok {
 		if replacement == "" {
-			return "the original removed it", true
+			return "it was removed from SlimFaas for .NET", true
 		}
-		return "an old name the original reads no more; it was replaced by " + replacement, true
+		return "it is an obsolete name, which SlimFaas for .NET replaced with " + replacement, true
 	}
 	for _, n := range unusedDotnetSettingNotes {
 		if canonicalKey == n.key || trimListIndex(canonicalKey) == n.key ||

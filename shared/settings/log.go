@@ -8,8 +8,8 @@ import (
 
 // Log holds the logging settings. Every program has it as a field of its configuration.
 type Log struct {
-	Level  Level  `env:"LOG_LEVEL" shared:"true" envDefault:"info" alias:"Logging__LogLevel__SlimFaas,Logging__LogLevel__Default" doc:"Lowest level that is logged: debug, info, warn or error."`
-	Format string `env:"LOG_FORMAT" shared:"true" doc:"json or text. Empty: text on a terminal, else json."`
+	Level  Level  `env:"LOG_LEVEL" shared:"true" envDefault:"info" alias:"Logging__LogLevel__SlimFaas,Logging__LogLevel__Default" doc:"Minimum level to log: debug, info, warn or error."`
+	Format string `env:"LOG_FORMAT" shared:"true" doc:"Log format: json or text. If empty, text on a terminal and json otherwise."`
 }
 
 // Validate implements Validator.
@@ -46,7 +46,7 @@ func (l *Level) UnmarshalText(word []byte) error {
 	default:
 		var level slog.Level
 		if err := level.UnmarshalText(word); err != nil {
-			return fmt.Errorf("%q is none of debug, info, warn, error", word)
+			return fmt.Errorf("%q is not one of debug, info, warn, error", word)
 		}
 		*l = Level(level)
 	}

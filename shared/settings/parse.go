@@ -44,11 +44,11 @@ func (f field) parsers() map[reflect.Type]env.ParserFunc {
 	parsers := map[reflect.Type]env.ParserFunc{
 		reflect.TypeFor[bool](): func(text string) (any, error) {
 			value, ok := typed.Bool(text)
-			return value, errorUnless(ok, "yes, no, on and off are taken, too")
+			return value, errorUnless(ok, "yes, no, on and off are also accepted")
 		},
 		reflect.TypeFor[time.Duration](): func(text string) (any, error) {
 			value, ok := typed.Duration(text, f.implicitUnit())
-			return value, errorUnless(ok, "a number with its unit, as in 500ms, 30s or 1h30m")
+			return value, errorUnless(ok, "a number with a unit, such as 500ms, 30s or 1h30m")
 		},
 	}
 	isByteSize := slices.ContainsFunc(strings.Split(f.tagName, "_"), func(word string) bool {
@@ -59,7 +59,7 @@ func (f field) parsers() map[reflect.Type]env.ParserFunc {
 			parsers[intType] = func(text string) (any, error) {
 				size, ok := typed.Size(text)
 				return reflect.ValueOf(size).Convert(intType).Interface(), errorUnless(ok,
-					"a number of bytes, as in 1048576 or 1Mi")
+					"a number of bytes, such as 1048576 or 1Mi")
 			}
 		}
 	}

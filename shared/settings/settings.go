@@ -214,7 +214,7 @@ func (f field) parseAndSet(ownVariable map[string]string, sourceName string) err
 	case f.isSecret:
 		return fmt.Errorf("reading %s: expected %s (the value is secret)", sourceName, displayTypeName(f.structField.Type))
 	case !isSet || value == "":
-		return fmt.Errorf("reading %s: its default %q is no %s: %w",
+		return fmt.Errorf("reading %s: its default %q is not a valid %s: %w",
 			f.name, f.structField.Tag.Get("envDefault"), displayTypeName(f.structField.Type), parseErr.Err)
 	default:
 		return fmt.Errorf("reading %s=%q: expected %s: %w", sourceName, value, displayTypeName(f.structField.Type),

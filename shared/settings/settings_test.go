@@ -93,7 +93,7 @@ func TestLenientValueSyntax(t *testing.T) {
 	}
 	var invalidCfg config
 	if _, err := settings.Load("EDGE_", &invalidCfg, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil ||
-		!strings.Contains(err.Error(), "with its unit") {
+		!strings.Contains(err.Error(), "with a unit") {
 		t.Errorf("a duration with neither a unit nor a default: %v", err)
 	}
 }
@@ -174,15 +174,15 @@ func TestWarnings(t *testing.T) {
 		{"both names, different", []string{"EDGE_ORIGINS=a", "SlimFaas__CorsAllowOrigin=b"},
 			`EDGE_ORIGINS="a" and SlimFaas__CorsAllowOrigin="b" are both set and differ; EDGE_ORIGINS is used`},
 		{".NET setting that this program does not read",
-			[]string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set and has no meaning for this program"},
+			[]string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set, but this program ignores it"},
 		{"Kubernetes watch setting", []string{
 			"SlimFaas__KubernetesWatch__DebounceMilliseconds=300",
-		}, "has no meaning for this program: the cluster is always watched"},
+		}, "this program ignores it: the cluster is always watched"},
 		{"setting added in SlimFaas for .NET 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
-			"has no meaning for this program: the queue stores"},
+			"this program ignores it: the queue stores"},
 		{"setting with a replacement", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
-		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "the original does not know it either"},
-		{"obsolete .NET name", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced by SlimData__Directory"},
+		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "does not have this setting either"},
+		{"obsolete .NET name", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced with SlimData__Directory"},
 		{"typo under our prefix", []string{"EDGE_ORIGIN=3"}, "did you mean EDGE_ORIGINS?"},
 		{"kubernetes service link", []string{"EDGE_SERVICE_HOST=1", "EDGE_PORT_80_TCP=2"}, ""},
 		{"unrelated variables", []string{"PATH=/bin", "HOSTNAME=x", "NAMESPACE=y", "QUEUE_X=1"}, ""},

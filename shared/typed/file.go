@@ -48,16 +48,16 @@ func DiagnoseYAML(content string) (line int, explanation string) {
 	for text := range strings.Lines(content) {
 		lineNumber++
 		if !utf8.ValidString(text) {
-			return lineNumber, "has letters that are not UTF-8 but probably Latin-1 (Windows-1252): save the file as UTF-8"
+			return lineNumber, "is not valid UTF-8, probably Latin-1 (Windows-1252): save the file as UTF-8"
 		}
 		unindented := strings.TrimLeft(text, " \t")
 		switch {
 		case strings.HasPrefix(unindented, "```"):
-			keepFirstFinding(lineNumber, "is a fence of Markdown and no YAML: leave it out")
+			keepFirstFinding(lineNumber, "is a Markdown code fence, not YAML: remove it")
 		case strings.Contains(text[:len(text)-len(unindented)], "\t") && strings.TrimSpace(text) != "":
-			keepFirstFinding(lineNumber, "is indented with a tab: YAML takes blanks only")
+			keepFirstFinding(lineNumber, "is indented with a tab: YAML allows only spaces")
 		case strings.HasPrefix(unindented, "\u00a0") || strings.Contains(unindented, ":\u00a0"):
-			keepFirstFinding(lineNumber, "has a no-break space, as web pages do, where YAML needs a blank")
+			keepFirstFinding(lineNumber, "has a no-break space, probably copied from a web page: replace it with a normal space")
 		}
 	}
 	return line, explanation

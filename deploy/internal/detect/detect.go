@@ -57,12 +57,12 @@ func Detect(dir string, argv, environ []string) (Application, error) {
 func WithName(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return Application{}, fmt.Errorf("finding the folder: %w", err)
+		return Application{}, fmt.Errorf("resolving the directory: %w", err)
 	}
 	if info, err := os.Stat(dir); err != nil {
-		return Application{}, fmt.Errorf("looking into the folder: %w", err)
+		return Application{}, fmt.Errorf("reading the directory: %w", err)
 	} else if !info.IsDir() {
-		return Application{}, fmt.Errorf("%s is no folder", dir)
+		return Application{}, fmt.Errorf("%s is not a directory", dir)
 	}
 	pr := project{dir: dir, environ: environ, nameOverride: name}
 	if len(argv) > 0 {

@@ -283,10 +283,10 @@ func TestDetectExplainsWhatIsMissing(t *testing.T) {
 		wantError string
 	}{
 		"nothing":    {files{"README.md": "", "package.json": `{}`}, "slimfaas up -- npm start"},
-		"no modules": {files{"package.json": packageWithDependency}, "type `npm install` first"},
+		"no modules": {files{"package.json": packageWithDependency}, "run `npm install` first"},
 		"no modules of pnpm": {files{
 			"package.json": packageWithDependency, "pnpm-lock.yaml": "",
-		}, "type `pnpm install` first"},
+		}, "run `pnpm install` first"},
 		"a broken package.json": {files{"package.json": "{\n // x\n}", "index.html": ""}, "package.json: line 2: "},
 		"two Flask applications": {
 			files{"one.py": flaskHello, "two.py": flaskHello}, "one.py and two.py are web applications",

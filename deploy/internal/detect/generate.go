@@ -46,7 +46,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 		setField(jobs, "release", node)
 	}
 	root := mappingNode()
-	root.HeadComment = "How `slimfaas up` runs the application in this folder."
+	root.HeadComment = "How `slimfaas up` runs the application in this directory."
 	setField(root, "name", stringNode(name))
 	for _, part := range []struct {
 		name string
@@ -58,7 +58,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	}
 	if invalidText := findInvalidText(root); invalidText != "" {
 		return Application{}, fmt.Errorf(
-			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", invalidText,
+			"%q cannot be written to a manifest: it contains invalid UTF-8 or a NUL byte", invalidText,
 		)
 	}
 	var out bytes.Buffer

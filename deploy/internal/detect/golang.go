@@ -48,7 +48,7 @@ func detectGo(pr project) (*startCommand, error) {
 		}, nil
 	}
 	return nil, errors.New(
-		"cmd has several programs: say which one to start, as in `slimfaas up -- go run ./cmd/" + cmdNames[0] + "`",
+		"cmd has several programs: choose one, as in `slimfaas up -- go run ./cmd/" + cmdNames[0] + "`",
 	)
 }
 

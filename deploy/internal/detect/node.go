@@ -75,7 +75,7 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 	}
 	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !pr.hasNodeModules() {
 		return nil, errors.New(
-			"the libraries that package.json names are not installed: type `" + manager + " install` first",
+			"the dependencies in package.json are not installed: run `" + manager + " install` first",
 		)
 	}
 	if p.Dependencies["react-scripts"] != nil || p.DevDependencies["react-scripts"] != nil {

@@ -38,7 +38,7 @@ func (pr project) notFoundError() error {
 	if packageDirs := pr.runnableWorkspaceDirs(); len(packageDirs) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
-				"Run `slimfaas up` in the folder of a package: %s", joinTruncated(packageDirs)))
+				"Run `slimfaas up` in the directory of a package: %s", joinTruncated(packageDirs)))
 	}
 	if pr.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
@@ -61,10 +61,12 @@ func (pr project) notFoundError() error {
 	}
 	if len(advice) == 0 {
 		advice = []string{
-			"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFileDescriptions, ", "),
+			"Give the command, as in `slimfaas up -- npm start`, " +
+				"or add one of these files: " + strings.Join(supportedFileDescriptions, ", "),
 		}
 	}
-	return errors.New("nothing in " + pr.dir + " says how a web application starts. " + strings.Join(advice, ". "))
+	return errors.New("no web application detected " +
+		"in " + pr.dir + ". " + strings.Join(advice, ". "))
 }
 
 // runnableWorkspaceDirs returns the directories of an npm, Yarn or pnpm workspace that have a start or dev

@@ -130,7 +130,7 @@ func detectPython(pr project) (*startCommand, error) {
 		}
 	}
 	if len(appFiles) > 1 {
-		return nil, fmt.Errorf("%s are web applications: say which one to start, as in `slimfaas up -- %s %s`",
+		return nil, fmt.Errorf("%s are web applications: choose one, as in `slimfaas up -- %s %s`",
 			strings.Join(appFiles, " and "), strings.Join(pr.pythonCommand(), " "), appFiles[0])
 	}
 	return found, nil

@@ -153,7 +153,7 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 	}
 	if name == "." {
 		if e.Has(fsnotify.Remove) || e.Has(fsnotify.Rename) {
-			return fmt.Errorf("%s, which was watched, has gone", w.dir)
+			return fmt.Errorf("the watched directory %s was removed", w.dir)
 		}
 		return nil
 	}
@@ -249,12 +249,12 @@ func (w *watcher) watchTree(name string, onFile func(file string)) error {
 		w.watchedDirs[path] = true
 		if len(w.watchedDirs) > maxDirs {
 			return fmt.Errorf(
-				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxDirs, gitignoreFileName,
+				"%s has more than %d directories: list the generated ones in %s", w.dir, maxDirs, gitignoreFileName,
 			)
 		}
 		if err := w.notifier.Add(path); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMFILE) {
 			return fmt.Errorf(
-				"this system lets nobody watch more files (%w): name folders in %s that no person writes", err,
+				"the system's limit on watched files was reached (%w): list generated directories in %s", err,
 				gitignoreFileName,
 			)
 		} else if err != nil {

@@ -17,7 +17,7 @@ func FindExecutable(argv []string, dir string, env []string) (string, error) {
 		return "", errors.New("no command")
 	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return "", fmt.Errorf("working directory %s is not there", dir)
+		return "", fmt.Errorf("working directory %s does not exist", dir)
 	}
 	program := argv[0]
 	if strings.Contains(program, "/") {
@@ -66,9 +66,9 @@ func checkExecutable(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s is not there", path)
+		return fmt.Errorf("%s does not exist", path)
 	case info.IsDir() || info.Mode()&0o111 == 0:
-		return fmt.Errorf("%s cannot be executed", path)
+		return fmt.Errorf("%s is not executable", path)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func (b *manifestBuilder) readEnvironment(
 	for name := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") {
 			b.addProblem(n.get("environment").get(name), joinKeyPath(keyPath+".environment", name),
-				"cannot be the name of an environment variable")
+				"is not a valid environment variable name")
 		}
 	}
 	fileNode := n.get("environmentFile")

@@ -16,7 +16,7 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 		return *fromAnnotation
 	}
 	if n != nil && fromAnnotation != nil {
-		b.addProblem(n, keyPath, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
+		b.addProblem(n, keyPath, "is also set by the annotation %s: remove one of the two", function.AnnotationHealth)
 	}
 	fields := map[string]any{}
 	if n != nil {

@@ -29,8 +29,8 @@ var (
 	}
 
 	functionHints = indexHintsByKey(commonEntryHints, keyHints{
-		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, " +
-			"and a port of its own is detected; " +
+		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, and any " +
+			"other port that it listens on is detected; " +
 			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
 		"dependson depends dependencies needs requires after links": annotationHint(function.AnnotationDependsOn, "db,cache"),
 		"idletimeout idletimeoutseconds idle idletime sleep sleepafter scaledownafter cooldownperiod": annotationHint(

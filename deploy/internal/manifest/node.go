@@ -111,7 +111,7 @@ func parse(path, content string) (*node, []Problem) {
 	var secondDocument yaml.Node
 	if err := decoder.Decode(&secondDocument); err == nil {
 		l.addProblem(secondDocument.Line, "",
-			"a second document starts here: a manifest is one document; give several files with -f")
+			"a second YAML document starts here: a manifest must be a single document; pass several files with -f")
 	} else if !errors.Is(err, io.EOF) {
 		l.addSyntaxError(content, err)
 	}
@@ -129,7 +129,7 @@ func (l *fileLoader) addSyntaxError(content string, err error) {
 		l.addProblem(line, "", "%s", cause)
 		return
 	}
-	l.addProblem(0, "", "is not YAML: %v", err)
+	l.addProblem(0, "", "is not valid YAML: %v", err)
 }
 
 // readFileWithLimit returns the content of a file, or an error if it is larger than maxFileBytes.
@@ -159,7 +159,8 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 	l.nodeCount++
 	if l.nodeCount > maxNodes || depth > maxDepth {
 		if l.nodeCount == maxNodes+1 || depth > maxDepth {
-			l.addProblem(yamlNode.Line, keyPath, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
+			l.addProblem(yamlNode.Line, keyPath, "too large: at most %d values, nested at most %d levels deep",
+				maxNodes, maxDepth)
 		}
 		return nil
 	}
@@ -167,7 +168,7 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 		yamlNode = yamlNode.Alias
 		depth++
 		if depth > maxDepth {
-			l.addProblem(yamlNode.Line, keyPath, "aliases go round in a circle")
+			l.addProblem(yamlNode.Line, keyPath, "circular YAML alias")
 			return nil
 		}
 	}
@@ -184,7 +185,7 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 	case yaml.MappingNode:
 		n.kind = mapping
 	default:
-		l.addProblem(yamlNode.Line, keyPath, "cannot be understood")
+		l.addProblem(yamlNode.Line, keyPath, "unsupported YAML construct")
 		return nil
 	}
 	if n.kind != schema.kind && !(schema.allowScalar && n.kind == scalar) {
@@ -215,14 +216,14 @@ func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, schema *shape,
 			var known bool
 			name, valueShape, known = schema.lookupField(keyNode.Value)
 			if !known {
-				l.addProblem(keyNode.Line, joinKeyPath(keyPath, keyNode.Value), "unknown key; known here: %s%s",
+				l.addProblem(keyNode.Line, joinKeyPath(keyPath, keyNode.Value), "unknown key; valid keys: %s%s",
 					strings.Join(schema.fieldNames(), ", "), schema.hintForUnknownKey(keyNode.Value))
 				continue
 			}
 		}
 		path := joinKeyPath(keyPath, name)
 		if firstLine, duplicate := lineByKey[name]; duplicate {
-			l.addProblem(keyNode.Line, path, "is here twice, first in line %d", firstLine)
+			l.addProblem(keyNode.Line, path, "duplicate key, first defined on line %d", firstLine)
 			continue
 		}
 		lineByKey[name] = keyNode.Line

@@ -40,7 +40,7 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	for i := range p.Functions {
 		f := &p.Functions[i]
 		if !functionNamePattern.MatchString(f.Name) || len(f.Command) == 0 && f.DebugURL == "" {
-			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a function", f.Name)
+			return p, fmt.Errorf("reading functions, jobs and processes: invalid function %q", f.Name)
 		}
 		f.Annotations = withDefaults(f.Annotations, defaultAnnotations)
 		// Spec is the parsed form of the annotations. Problems in them are ignored, because `slimfaas up`,
@@ -50,13 +50,13 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	}
 	for i := range p.Jobs {
 		if len(p.Jobs[i].Command) == 0 {
-			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a job", p.Jobs[i].Name)
+			return p, fmt.Errorf("reading functions, jobs and processes: invalid job %q", p.Jobs[i].Name)
 		}
 		p.Jobs[i].Inherits = inheritedEnv
 	}
 	for i := range p.Processes {
 		if !processNamePattern.MatchString(p.Processes[i].Name) || len(p.Processes[i].Command) == 0 {
-			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a process", p.Processes[i].Name)
+			return p, fmt.Errorf("reading functions, jobs and processes: invalid process %q", p.Processes[i].Name)
 		}
 		p.Processes[i].Inherits = inheritedEnv
 	}

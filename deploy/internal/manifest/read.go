@@ -79,7 +79,7 @@ func readAndMerge(files []string, vars Variables, load func(path string) (*node,
 	problems = append(problems, vars.expandTree(tree, "")...)
 	dir, err := filepath.Abs(filepath.Dir(files[0]))
 	if err != nil {
-		return nil, fmt.Errorf("finding the folder of %s: %w", files[0], err)
+		return nil, fmt.Errorf("resolving the directory of %s: %w", files[0], err)
 	}
 	b := &manifestBuilder{file: files[0], vars: vars, problems: problems}
 	m := b.readManifest(tree, dir)
@@ -127,7 +127,7 @@ func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
 		To:   b.readPort(ports.get("to"), "processPorts.to", 5999),
 	}
 	if m.Ports.From > m.Ports.To {
-		b.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
+		b.addProblem(ports, "processPorts", "from (%d) is greater than to (%d)", m.Ports.From, m.Ports.To)
 	}
 	b.readState(m, tree.get("state"))
 	m.Says = ExplicitSettings{ // which settings the files set explicitly, rather than by default
@@ -160,10 +160,10 @@ func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	switch c.Nodes {
 	case 2:
 		b.addProblem(n.get("nodes"), "cluster.nodes",
-			"2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
+			"2 nodes are not supported, because the queue would stop if either failed; use 1, 3 or 5")
 	case 4:
 		b.addProblem(n.get("nodes"), "cluster.nodes",
-			"4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
+			"4 nodes are not supported, because they tolerate only one failure, as 3 do; use 1, 3 or 5")
 	}
 	c.Edges = b.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
 	c.Scalers = b.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
@@ -184,7 +184,7 @@ func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	if base := n.get("nodeHttpPortBase"); base != nil {
 		b.readPort(base, "cluster.nodeHttpPortBase", 0)
 		m.Warnings = append(m.Warnings,
-			b.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
+			b.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP port of their own"))
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false
@@ -239,7 +239,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	if debug := n.get("debugUrl"); debug != nil {
 		out.DebugURL, out.Command, out.DisplayCommand = b.readDebugURL(debug, keyPath+".debugUrl"), nil, ""
 	} else if len(out.Command) == 0 {
-		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that somebody else runs)")
+		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that you start yourself)")
 	}
 	shutdownNode := n.get("shutdown")
 	// The default timeout is 5 seconds.
@@ -279,7 +279,7 @@ func (b *manifestBuilder) annotationProblem(n *node, keyPath string, p function.
 		value = valueNode.displayValue()
 	}
 	return b.problemAt(valueNode, keyPath+".annotations."+p.Key,
-		fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
+		fmt.Sprintf("%s is invalid: expected %s", value, p.Want))
 }
 
 // addJob reads one job into m. Its errors do not invalidate the manifest: an invalid value is replaced by its
@@ -289,7 +289,7 @@ func (b *manifestBuilder) addJob(m *Manifest, f field) {
 	out, isRunnable := jobBuilder.readJob(m, f)
 	for _, p := range jobBuilder.problems {
 		if !isRunnable {
-			p.Text += "; the job is left out"
+			p.Text += "; the job is skipped"
 		}
 		out.Problems = append(out.Problems, p.Key+": "+p.Text)
 		m.Broken = append(m.Broken, p)
@@ -398,7 +398,7 @@ func (b *manifestBuilder) addProcess(m *Manifest, f field) {
 		}
 		for _, text := range append(slices.Clone(out.Command), mapValues(declaredEnv)...) {
 			if strings.Contains(text, "{port}") {
-				b.addProblem(n, keyPath, "{port} is used, but there is no port: say port: auto, or a number")
+				b.addProblem(n, keyPath, "{port} is used, but there is no port: set port to auto or a number")
 				break
 			}
 		}
@@ -416,9 +416,9 @@ func (b *manifestBuilder) checkPorts(m *Manifest, tree *node) {
 		case port > 65535:
 			b.addProblem(n, keyPath, "port %d for %s is above 65535", port, holder)
 		case holderByPort[port] != "":
-			b.addProblem(n, keyPath, "port %d for %s is already that of %s", port, holder, holderByPort[port])
+			b.addProblem(n, keyPath, "port %d for %s is already used by %s", port, holder, holderByPort[port])
 		case m.Ports.Contains(port):
-			b.addProblem(n, keyPath, "port %d for %s lies in processPorts %d–%d, which belong to the functions",
+			b.addProblem(n, keyPath, "port %d for %s is within processPorts %d–%d, which is reserved for functions",
 				port, holder, m.Ports.From, m.Ports.To)
 		default:
 			holderByPort[port] = holder
@@ -428,7 +428,7 @@ func (b *manifestBuilder) checkPorts(m *Manifest, tree *node) {
 	for i := range m.Cluster.Edges {
 		claim(cluster.get("entrypointPort"), "cluster.entrypointPort", m.Cluster.EntrypointPort+i, fmt.Sprintf("edge-%d", i))
 		if dashboardPort := m.Cluster.PagePort; dashboardPort > 0 {
-			claim(cluster.get("pagePort"), "cluster.pagePort", dashboardPort+i, fmt.Sprintf("the live page of edge-%d", i))
+			claim(cluster.get("pagePort"), "cluster.pagePort", dashboardPort+i, fmt.Sprintf("the dashboard of edge-%d", i))
 		}
 	}
 	if m.Cluster.RaftPortBase > 0 {
@@ -454,14 +454,14 @@ func (b *manifestBuilder) checkPorts(m *Manifest, tree *node) {
 		if u, err := url.Parse(f.DebugURL); err == nil {
 			port, _ := strconv.Atoi(u.Port()) // readDebugURL has checked the port
 			if port > 0 && holderByPort[port] != "" {
-				b.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), keyPath, "port %d is already that of %s",
+				b.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), keyPath, "port %d is already used by %s",
 					port, holderByPort[port])
 			}
 		}
 	}
 	if m.Ports.From <= m.Ports.To && portsNeeded > m.Ports.Len() {
 		b.addProblem(tree.get("processPorts"), "processPorts",
-			"%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d",
+			"%d ports (%d–%d) are not enough: the functions at their maximum replica counts and the processes need %d",
 			m.Ports.Len(), m.Ports.From, m.Ports.To, portsNeeded)
 	}
 }
@@ -512,7 +512,7 @@ func (b *manifestBuilder) readDebugURL(n *node, keyPath string) string {
 	u, err := url.Parse(n.text)
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" ||
 		u.RawQuery != "" || u.User != nil {
-		b.addProblem(n, keyPath, "must be http://host:port and nothing behind it, found %s", n.displayValue())
+		b.addProblem(n, keyPath, "must be http://host:port without a path, found %s", n.displayValue())
 		return ""
 	}
 	return "http://" + u.Host
@@ -532,7 +532,7 @@ func (b *manifestBuilder) readCommand(n *node, keyPath string) []string {
 	out := make([]string, 0, len(n.items))
 	for i, item := range n.items {
 		if item.kind != scalar || i == 0 && item.text == "" {
-			b.addProblem(item, fmt.Sprintf("%s[%d]", keyPath, i), "must be a word")
+			b.addProblem(item, fmt.Sprintf("%s[%d]", keyPath, i), "must be a single value")
 			continue
 		}
 		out = append(out, item.text)

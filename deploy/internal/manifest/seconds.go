@@ -14,7 +14,7 @@ func (b *manifestBuilder) readSeconds(n *node, keyPath string, fallback, minSeco
 	}
 	seconds, ok := typed.ParseDurationInUnits(n.text, time.Second)
 	if !ok || seconds < minSeconds || seconds > maxSeconds {
-		b.addProblem(n, keyPath, "must be a whole number %d–%d of seconds, or a time such as 90s or 5m, found %s",
+		b.addProblem(n, keyPath, "must be a whole number %d–%d of seconds, or a duration such as 90s or 5m, found %s",
 			minSeconds, maxSeconds, n.displayValue())
 		return fallback
 	}

@@ -25,7 +25,7 @@ func Root(environ []string) (string, error) {
 	}
 	home := variables["HOME"]
 	if home == "" {
-		return "", errors.New("there is no place for the state: HOME is not set; set XDG_STATE_HOME to a folder")
+		return "", errors.New("cannot locate the state directory because HOME is not set; set XDG_STATE_HOME to a directory")
 	}
 	if runtime.GOOS == "darwin" {
 		return filepath.Join(home, "Library", "Application Support", "slimfaas"), nil

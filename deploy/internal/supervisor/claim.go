@@ -35,7 +35,7 @@ func (s *stack) reclaimNames(
 func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name string) (conflictReason string) {
 	conflicts, runningEntry := s.clients.conflictingNames(ctx, request.Folder, name)
 	if runningEntry != nil {
-		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder",
+		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that directory",
 			runningEntry.ProjectDir, runningEntry.Name)
 	}
 	for _, entry := range conflicts {
@@ -139,10 +139,10 @@ func (c *clientSet) explainRenames(assignedNames, conflictReasons map[string]str
 		case conflictReasons[declared] != "":
 			reasons[declared] = conflictReasons[declared]
 		case ownerIndex >= 0:
-			reasons[declared] = fmt.Sprintf("the name belongs to %s. To take it over while that folder is not running, "+
+			reasons[declared] = fmt.Sprintf("the name belongs to %s. To take it over while that directory is not running, "+
 				"run `slimfaas up --name %s`", c.names.entries[ownerIndex].ProjectDir, declared)
 		default:
-			reasons[declared] = fmt.Sprintf("another folder had the name first. To take it, run `slimfaas up --name %s`",
+			reasons[declared] = fmt.Sprintf("another directory had the name first. To take it, run `slimfaas up --name %s`",
 				declared)
 		}
 	}

@@ -116,7 +116,7 @@ func (c *clientSet) acquireNames(
 			return session, assignedNames, err
 		}
 		if !notify.Sleep(ctx, pollInterval) {
-			return nil, nil, fmt.Errorf("waiting for what leaves: %w", ctx.Err())
+			return nil, nil, fmt.Errorf("waiting for the previous session to stop: %w", ctx.Err())
 		}
 	}
 }
@@ -207,9 +207,9 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		case <-s.lifetimeCtx.Done():
 			err = context.Cause(s.lifetimeCtx)
 			if errors.Is(err, context.Canceled) {
-				err = errors.New("somebody has told it to end")
+				err = errors.New("it was asked to stop")
 			}
-			err = fmt.Errorf("the stack ends: %w", err)
+			err = fmt.Errorf("the stack is stopping: %w", err)
 		}
 	}
 	s.opts.Log.Info("client detached", "folder", request.Folder)

@@ -88,7 +88,7 @@ func findPrograms(binDir string) (map[string]string, error) {
 		}
 		programs[name] = filepath.Join(binDir, name)
 		if _, err := os.Stat(programs[name]); err != nil {
-			return nil, fmt.Errorf("finding the programs: %s is not beside bin/local in %s: run make build", name, binDir)
+			return nil, fmt.Errorf("finding the programs: %s is not next to bin/local in %s: run make build", name, binDir)
 		}
 	}
 	return programs, nil

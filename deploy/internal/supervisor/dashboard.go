@@ -43,7 +43,7 @@ func (s *stack) reportDashboardPortFallback() {
 	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
 	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
 	s.clientMessages = append(s.clientMessages,
-		fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
+		fmt.Sprintf("the dashboard is on port %d, because %s is using port %d", actual, holder, preferred))
 }
 
 // forwardLegacyPorts forwards each edge's legacy dashboard port to its current one, until ctx is done. A

@@ -35,8 +35,8 @@ func listenIPv6Loopback(edgeAddress string) (*portForwarder, error) {
 	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("listening on port %d of ::1, too: another program has it, and clients that take "+
-			"localhost for ::1 reach that one: %w", addr.Port(), err)
+		return nil, fmt.Errorf("cannot also listen on port %d of ::1: another program is using it, "+
+			"and clients that resolve localhost to ::1 will reach that program: %w", addr.Port(), err)
 	case err != nil:
 		return nil, nil // this machine has no IPv6
 	}

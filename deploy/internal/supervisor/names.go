@@ -47,7 +47,7 @@ func readNameRegistry(path string) (*nameRegistry, error) {
 		err = json.Unmarshal(text, &r.entries)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading which folder has which names: %w; remove %s if the names do not matter to you",
+		return nil, fmt.Errorf("reading the function name registry: %w; remove %s to reset it",
 			err, path)
 	}
 	return r, nil

@@ -188,7 +188,7 @@ func choosePortsWithFallback(state stateDir, o Options, block *ports.Block) (por
 		switch {
 		case err == nil && firstBusy != nil:
 			return assignedPorts, []string{
-				fmt.Sprintf("port %d is in use by %s, so this is port %d",
+				fmt.Sprintf("port %d is in use by %s, so SlimFaas uses port %d",
 					firstBusy.Port, cmp.Or(firstBusy.Holder, "a process of another user"), c.EntrypointPort),
 			}, nil
 		case !o.AcceptClients || !errors.As(err, &busy) || busy.Port < c.EntrypointPort ||

@@ -48,7 +48,7 @@ func (m *startupMonitor) recordFailure(process, exitDescription, lastOutputLine 
 	m.viableProcessCount[program]--
 	if m.viableProcessCount[program] == 0 {
 		m.finished = true
-		m.abortStart(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
+		m.abortStart(fmt.Errorf("starting %s: it keeps exiting (%s): %s (logs: %s)",
 			process, exitDescription, errorFromLogLine(lastOutputLine), m.logDir))
 	}
 }

@@ -64,7 +64,7 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 			return s, fmt.Errorf("locking the state directory %s: %w", dir, err)
 		}
 		holder, _ := io.ReadAll(io.LimitReader(lock, 200)) // best effort
-		return s, fmt.Errorf("the state directory %s is held by another bin/local (%s)",
+		return s, fmt.Errorf("the state directory %s is in use by another SlimFaas (%s)",
 			dir, strings.TrimSpace(string(holder)))
 	}
 	if err := lock.Truncate(0); err == nil {
@@ -133,6 +133,6 @@ func (s stateDir) checkNodeCount(queueNodeCount int) error {
 	if len(nodeDirs) == 0 || len(nodeDirs) == queueNodeCount {
 		return nil
 	}
-	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: "+
-		"take --clean to begin anew, or another --state", s.dir, len(nodeDirs), queueNodeCount)
+	return fmt.Errorf("%s holds the data of %d queue nodes, but the manifest specifies %d: use --clean to start over, "+
+		"or another --state", s.dir, len(nodeDirs), queueNodeCount)
 }

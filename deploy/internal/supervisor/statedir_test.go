@@ -24,7 +24,7 @@ func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 		!strings.HasSuffix(string(text), "\n*\n") {
 		t.Errorf(".gitignore has %q, %v", text, err)
 	}
-	if _, err := lockStateDir(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {
+	if _, err := lockStateDir(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is in use by another") {
 		t.Errorf("a second supervisor: %v", err)
 	}
 	secondLockErr := make(chan error, 1)

@@ -86,7 +86,7 @@ func (c *config) childEnviron(environ []string, dockerHost string, port int) []s
 // because a new volume belongs to root.
 func prepareDataDir(cfg config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
-		return fmt.Errorf("making the data directory: %w", err)
+		return fmt.Errorf("creating the data directory: %w", err)
 	}
 	if err := keys.EnsureSecrets(cfg.secretsDir()); err != nil {
 		return err

@@ -22,21 +22,21 @@ const envPrefix = "SLIMFAAS_"
 // that SlimFaas for .NET, the predecessor of this implementation, uses for the setting.
 type config struct {
 	Log            settings.Log
-	DataDir        string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of everything that is kept: accepted calls, secrets, what users stopped. Mount a volume there."`
-	PublicAddress  string `env:"EDGE_PUBLIC_ADDRESS" shared:"true" doc:"Address on which callers are answered. Empty: every address, with the port of the first http URL in ASPNETCORE_URLS, else 5000."`
-	ASPNetCoreURLs string `env:"ASPNETCORE_URLS" shared:"true" doc:"Where the original program listens, as in http://0.0.0.0:30021. Only the port is taken."`
-	Orchestrator   string `env:"SCALER_ORCHESTRATOR" shared:"true" alias:"SlimFaas__Orchestrator" doc:"docker, or empty: this image has no other."`
+	DataDir        string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory for all persistent state: async calls, secrets and the list of manually stopped functions. Mount a volume here."`
+	PublicAddress  string `env:"EDGE_PUBLIC_ADDRESS" shared:"true" doc:"Listen address for calls to functions. If empty, all interfaces, on the port of the first http URL in ASPNETCORE_URLS, or else on port 5000."`
+	ASPNetCoreURLs string `env:"ASPNETCORE_URLS" shared:"true" doc:"Listen URLs of SlimFaas for .NET, such as http://0.0.0.0:30021. Only the port is used, as the default for EDGE_PUBLIC_ADDRESS."`
+	Orchestrator   string `env:"SCALER_ORCHESTRATOR" shared:"true" alias:"SlimFaas__Orchestrator" doc:"Orchestrator that runs the functions. It must be docker or empty, because this image supports no other."`
 	// DockerHost is the engine's URL, and DockerSocket the socket path to fall back on; see
 	// resolveDockerHost.
-	DockerHost   string `env:"DOCKER_HOST" shared:"true" doc:"The Docker engine, as in unix:///var/run/docker.sock. Empty: the socket at DOCKER_SOCKET_PATH."`
-	DockerSocket string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the engine's socket in this container, where DOCKER_HOST names none that is there."`
+	DockerHost   string `env:"DOCKER_HOST" shared:"true" doc:"Address of the Docker engine, such as unix:///var/run/docker.sock. If empty, the socket at DOCKER_SOCKET_PATH."`
+	DockerSocket string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the Docker socket in this container. It is used if DOCKER_HOST is empty or names a socket that does not exist."`
 }
 
 // Validate implements settings.Validator.
 func (c *config) Validate() error {
 	if kind := strings.ToLower(c.Orchestrator); kind != "" && kind != "docker" {
-		return fmt.Errorf("the orchestrator is %q, and this image has docker only; "+
-			"for Kubernetes apply deploy/kubernetes (docs/operations/kubernetes.md)", c.Orchestrator)
+		return fmt.Errorf("the orchestrator is %q, but this image supports only docker; for Kubernetes, "+
+			"apply deploy/kubernetes (docs/operations/kubernetes.md)", c.Orchestrator)
 	}
 	if !filepath.IsAbs(c.DataDir) {
 		return fmt.Errorf("%sDATA_DIR=%q is not absolute", envPrefix, c.DataDir)
@@ -52,7 +52,7 @@ func (c *config) publicPort() (int, error) {
 		_, text, err := net.SplitHostPort(c.PublicAddress)
 		port, portErr := strconv.Atoi(text)
 		if err != nil || portErr != nil || port < 1 || port > 65535 {
-			return 0, fmt.Errorf("EDGE_PUBLIC_ADDRESS=%q is no address with a port, such as :5000", c.PublicAddress)
+			return 0, fmt.Errorf("EDGE_PUBLIC_ADDRESS=%q: expected an address with a port, such as :5000", c.PublicAddress)
 		}
 		return port, nil
 	}

@@ -28,16 +28,16 @@ const usage = `This image is SlimFaas in one container. It needs the Docker sock
   docker run -v /var/run/docker.sock:/var/run/docker.sock -p 30021:5000 \
     -p 127.0.0.1:30031:5001 -e EDGE_OPERATOR_CIDRS=gateway slimfaas/slimfaas:dev
 
-Functions answer on port 30021, and the live page is at http://127.0.0.1:30031/. Keep 127.0.0.1 before that port: who
-reaches the page can stop functions and read their logs.
+Functions are served on port 30021, and the dashboard is at http://127.0.0.1:30031/. Publish that port only on
+127.0.0.1: anyone who reaches the dashboard can stop functions and read their logs.
 
-Any container with the label SlimFaas/Function=true on a network of this one is a function. To ask
-a container that runs:
+Any container with the label SlimFaas/Function=true that shares a network with this one is a function.
+To inspect a running installation:
 
   docker exec NAME /edge ls                  list the functions
-  docker exec NAME /edge explain FUNCTION    why it has the replicas it has
+  docker exec NAME /edge explain FUNCTION    explain its state and replica count
 
-Settings are environment variables, those of edge, queue and scaler among them; see docs/configuration.md.
+Settings are environment variables, including those of the edge, queue and scaler; see docs/configuration.md.
 `
 
 func main() {

@@ -27,17 +27,17 @@ const (
 func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wget", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	spider := flags.Bool("spider", false, "only ask whether the page is there")
-	output := flags.String("O", "-", "write the page to this file; - is the standard output")
-	timeout := flags.String("T", "30", "give up after so many seconds")
+	spider := flags.Bool("spider", false, "only check that the URL exists")
+	output := flags.String("O", "-", "write the response to this file; - is standard output")
+	timeout := flags.String("T", "30", "timeout in seconds")
 	flags.StringVar(timeout, "timeout", "30", "as -T")
 	flags.StringVar(output, "output-document", "-", "as -O")
 	ignoredFlag := false
 	for _, name := range []string{"q", "quiet", "nv", "no-verbose", "no-check-certificate"} {
-		flags.BoolVar(&ignoredFlag, name, false, "accepted: nothing is said but errors")
+		flags.BoolVar(&ignoredFlag, name, false, "ignored: only errors are printed")
 	}
 	for _, name := range []string{"t", "tries"} {
-		flags.String(name, "1", "accepted: there is one try")
+		flags.String(name, "1", "ignored: only one attempt is made")
 	}
 	if err := flags.Parse(splitCombinedFlags(args)); err != nil || flags.NArg() != 1 {
 		fmt.Fprintln(stderr, "wget: expected one URL, and options of a health check: --spider -q -O FILE -T SECONDS")
@@ -45,7 +45,7 @@ func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	seconds, err := strconv.ParseFloat(*timeout, 64)
 	if err != nil || seconds <= 0 {
-		fmt.Fprintf(stderr, "wget: -T %s is no number of seconds\n", *timeout)
+		fmt.Fprintf(stderr, "wget: -T %s is not a number of seconds\n", *timeout)
 		return exitUsageError
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(seconds*float64(time.Second)))
@@ -62,7 +62,7 @@ func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= http.StatusBadRequest {
-		fmt.Fprintln(stderr, "wget: the server answered", resp.Status)
+		fmt.Fprintln(stderr, "wget: the server responded with", resp.Status)
 		return exitServerError
 	}
 	if *spider {

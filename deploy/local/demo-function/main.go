@@ -83,7 +83,7 @@ func run() error {
 		return fmt.Errorf("serving: %w", err)
 	case <-ctx.Done():
 	}
-	fmt.Println("told to end: finishing what runs")
+	fmt.Println("shutting down: finishing in-flight requests")
 	stop() // a second signal kills the process
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
@@ -160,7 +160,7 @@ func checkHealth(url string) error {
 	}
 	_ = response.Body.Close()
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("%s answers %s", url, response.Status)
+		return fmt.Errorf("%s responded with %s", url, response.Status)
 	}
 	return nil
 }

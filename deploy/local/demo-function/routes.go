@@ -224,7 +224,7 @@ func (d *demoServer) serveCallbackLater(w http.ResponseWriter, r *http.Request) 
 	select {
 	case d.callbackSlots <- struct{}{}:
 	default:
-		http.Error(w, "too many callbacks under way", http.StatusServiceUnavailable)
+		http.Error(w, "too many callbacks in progress", http.StatusServiceUnavailable)
 		return
 	}
 	delay := parseMilliseconds(r.URL.Query().Get("ms"))
@@ -262,7 +262,7 @@ func postCallback(ctx context.Context, target string) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("calling back: answered %s", res.Status)
+		return fmt.Errorf("calling back: unexpected response %s", res.Status)
 	}
 	return nil
 }

@@ -42,10 +42,11 @@ func runWorker(args []string) error {
 		defaultURL = "ws://127.0.0.1:" + localStackPort + "/ws" // a local stack
 	}
 	flags := flag.NewFlagSet("--ws-mode", flag.ContinueOnError)
-	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), defaultURL), "where to dial in")
-	name := flags.String("function-name", cmp.Or(os.Getenv("SLIMFAAS_FUNCTION_NAME"), "fibonacci-batch"), "its name")
+	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), defaultURL), "WebSocket URL to connect to")
+	name := flags.String("function-name", cmp.Or(os.Getenv("SLIMFAAS_FUNCTION_NAME"), "fibonacci-batch"),
+		"function name to register")
 	events := strings.Split(os.Getenv("SLIMFAAS_SUBSCRIBE_EVENTS"), ",")
-	flags.Func("subscribe", "an event to hear", func(event string) error {
+	flags.Func("subscribe", "event to subscribe to (repeatable)", func(event string) error {
 		events = append(events, event)
 		return nil
 	})

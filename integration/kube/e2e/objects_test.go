@@ -147,14 +147,14 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		applyManifest(t, strings.Replace(strings.ReplaceAll(functionManifest("StatefulSet", "slimfaas"),
 			"slimfaas/demo-function:dev", "axaguildev/slimfaas:latest"), `SlimFaas/Function: "true"`, `x: "y"`, 1))
 		eventually(t, 20*time.Second, "explain says why nothing is scaled", func() error {
-			if out := edgeExplainOutput(t, "good"); !strings.Contains(out, "upstream SlimFaas") {
+			if out := edgeExplainOutput(t, "good"); !strings.Contains(out, "SlimFaas for .NET") {
 				return fmt.Errorf("%w: %s", errNotYet, out)
 			}
 			return nil
 		})
 		kubectl(t, "delete", "-n", namespace, "statefulset/slimfaas")
 		eventually(t, 20*time.Second, "all is as before", func() error {
-			if out := edgeExplainOutput(t, "good"); strings.Contains(out, "upstream SlimFaas") {
+			if out := edgeExplainOutput(t, "good"); strings.Contains(out, "SlimFaas for .NET") {
 				return errNotYet
 			}
 			return nil

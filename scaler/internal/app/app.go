@@ -180,8 +180,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 		},
 	}
 	if runner == nil {
-		jobOptions.UnavailableReason = "jobs cannot be run here yet: send the work as an async call (POST " +
-			"/async-function/{function}), which is kept and tried again"
+		jobOptions.UnavailableReason = "jobs cannot run in this installation: " +
+			"send the work as an async call (POST /async-function/{function}), which is stored and retried"
 	}
 	a.jobs = jobs.New(jobOptions)
 	if a.RunElection == nil {
@@ -308,7 +308,7 @@ func (a *App) checkReady() error {
 	case a.bus == nil || !a.bus.Connected():
 		return errors.New("no connection to the bus")
 	case !a.workloads.Snapshot().Synced:
-		return errors.New("the orchestrator has not told its state yet")
+		return errors.New("the orchestrator has not reported its state yet")
 	}
 	return nil
 }

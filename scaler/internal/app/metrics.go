@@ -26,53 +26,64 @@ type collector struct{ app *App }
 var (
 	functionLabels      = []string{"function"}
 	currentReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_current_replicas",
-		"Replicas asked of the orchestrator.", functionLabels, nil)
-	desiredReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_desired_replicas", "Replicas decided.",
+		"Number of replicas requested from the orchestrator.", functionLabels, nil)
+	desiredReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_desired_replicas",
+		"Number of replicas that the scaler has decided the function should have.",
 		functionLabels, nil)
-	readyReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_ready_replicas", "Replicas that are ready.",
+	readyReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_ready_replicas",
+		"Number of ready replicas of the function.",
 		functionLabels, nil)
 	unreadySecondsDesc = prometheus.NewDesc("slimfaas_scaler_function_unready_seconds",
-		"For how long a function should have had replicas while none was ready. "+
-			"Functions that are ready or asleep are not in it.", functionLabels, nil)
+		"Time for which the function has needed replicas while none was ready. "+
+			"Absent for functions that are ready or asleep.", functionLabels, nil)
 
 	triggerLabels    = []string{"function", "metric"}
 	triggerValueDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_value",
-		"Value of a trigger or of a member of Target; 0 without one.", triggerLabels, nil)
-	triggerValidDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_valid", "1 if all of that value is known.",
+		"Current value of a scaling trigger or of a Target field; 0 if it has no value.", triggerLabels, nil)
+	triggerValidDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_valid",
+		"1 if the trigger's value is based on complete data, otherwise 0.",
 		triggerLabels, nil)
 	lastDecisionDesc = prometheus.NewDesc("slimfaas_autoscaler_last_decision",
-		"1 for the direction and the reason of the last decision.", []string{"function", "direction", "reason"}, nil)
+		"Set to 1 for the direction and reason of the latest autoscaling decision.",
+		[]string{"function", "direction", "reason"}, nil)
 	timeAtMaxDesc = prometheus.NewDesc("slimfaas_autoscaler_at_replica_max_seconds_total",
-		"For how long a function wanted more replicas than its ReplicaMax.", functionLabels, nil)
+		"Time for which the function has needed more replicas than its ReplicaMax allows.", functionLabels, nil)
 
 	scrapeDurationDesc = prometheus.NewDesc("slimfaas_metrics_scrape_duration_seconds",
-		"How long replicas and sources take to say their metrics.", functionLabels, nil)
-	scrapeFailuresDesc = prometheus.NewDesc("slimfaas_metrics_scrape_failures_total", "Metrics that could not be read.",
+		"Time taken to scrape metrics from the function's replicas and external sources.", functionLabels, nil)
+	scrapeFailuresDesc = prometheus.NewDesc("slimfaas_metrics_scrape_failures_total",
+		"Number of failed metric scrapes, by reason.",
 		[]string{"function", "reason"}, nil)
 	lastScrapeDesc = prometheus.NewDesc("slimfaas_metrics_scrape_last_success_unixtime",
-		"When metrics were last read.", functionLabels, nil)
+		"Unix time of the last successful metric scrape.", functionLabels, nil)
 
-	leadingDesc = prometheus.NewDesc("slimfaas_scaler_leading", "1 while this scaler states the function table.",
+	leadingDesc = prometheus.NewDesc("slimfaas_scaler_leading", "1 if this scaler is the leader, otherwise 0.",
 		nil, nil)
-	epochDesc        = prometheus.NewDesc("slimfaas_scaler_epoch", "Epoch of the term; 0 while not leading.", nil, nil)
-	functionsDesc    = prometheus.NewDesc("slimfaas_scaler_functions", "Functions the orchestrator knows.", nil, nil)
-	edgesDesc        = prometheus.NewDesc("slimfaas_scaler_edges_heard", "Lives of edges whose load is known.", nil, nil)
+	epochDesc = prometheus.NewDesc("slimfaas_scaler_epoch",
+		"Epoch of this scaler's leadership term; 0 if it is not the leader.", nil, nil)
+	functionsDesc = prometheus.NewDesc("slimfaas_scaler_functions",
+		"Number of functions discovered from the orchestrator.", nil, nil)
+	edgesDesc = prometheus.NewDesc("slimfaas_scaler_edges_heard",
+		"Number of edge processes whose load reports the scaler holds.", nil, nil)
 	wakeRequestsDesc = prometheus.NewDesc("slimfaas_scaler_wake_requests_total",
-		"Wakes asked of the orchestrator by this scaler.", nil, nil)
-	scaleRequestsDesc = prometheus.NewDesc("slimfaas_scaler_scale_requests_total", "Scale requests by outcome.",
+		"Number of wake requests that this scaler has sent to the orchestrator.", nil, nil)
+	scaleRequestsDesc = prometheus.NewDesc("slimfaas_scaler_scale_requests_total",
+		"Number of scale requests sent to the orchestrator, by outcome.",
 		[]string{"outcome"}, nil)
-	drainsDesc = prometheus.NewDesc("slimfaas_scaler_drains_total", "Drains by how they ended.",
+	drainsDesc = prometheus.NewDesc("slimfaas_scaler_drains_total", "Number of replica drains, by outcome.",
 		[]string{"end"}, nil)
 	passDurationDesc = prometheus.NewDesc("slimfaas_scaler_pass_seconds",
-		"Looks of the leader at everything: how many, and how long together.", nil, nil)
-	longestPassDesc  = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds", "The longest of them.", nil, nil)
+		"Number and total duration of the leader's reconcile passes.", nil, nil)
+	longestPassDesc = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds",
+		"Duration of the longest reconcile pass.", nil, nil)
 	listRequestsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_lists_total",
-		"Listings of all objects asked of Kubernetes: none while its watches hold.", nil, nil)
+		"Number of full list requests sent to Kubernetes. It does not increase while the watches are healthy.", nil, nil)
 	// legacyListRequestsDesc is the former name of listRequestsDesc, which dashboards and alerts may still
 	// use.
 	legacyListRequestsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_listingtotal",
-		"The same as slimfaas_scaler_orchestrator_lists_total, which is the name to use.", nil, nil)
-	busOverrunsDesc = prometheus.NewDesc("slimfaas_bus_overruns_total", "How often a subscription began to drop messages.",
+		"Deprecated: use slimfaas_scaler_orchestrator_lists_total.", nil, nil)
+	busOverrunsDesc = prometheus.NewDesc("slimfaas_bus_overruns_total",
+		"Number of times that a bus subscription fell behind and began to drop messages.",
 		nil, nil)
 )
 

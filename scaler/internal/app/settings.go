@@ -11,22 +11,22 @@ const settingsPrefix = "SCALER_"
 
 // Identity holds a scaler's name and the location of its credentials.
 type Identity struct {
-	Name       string `env:"NAME" doc:"Name of this scaler, unique among the scalers. Empty: the host's name."`
-	SecretsDir string `env:"SECRETS_DIR" doc:"Directory with bus-scaler.seed, token-scaler, token-queue and, with the process and docker orchestrators, token-local; one value per file; ca.crt, tls.crt and tls.key when internal links use TLS (docs/operations/security.md). Empty: no secrets, the bus must accept anybody and every token is refused."`
+	Name       string `env:"NAME" doc:"Name of this scaler, which must be unique among the scalers. If empty, the host name."`
+	SecretsDir string `env:"SECRETS_DIR" doc:"Directory of the scaler's secrets, one per file: bus-scaler.seed, token-scaler and token-queue; token-local for the process and docker orchestrators; and ca.crt, tls.crt and tls.key if internal connections use TLS (docs/operations/security.md). If empty, the bus must accept anonymous clients, and the scaler rejects every token."`
 }
 
 // Listen holds a scaler's listen addresses.
 type Listen struct {
-	APIAddress   string `env:"API_ADDRESS" envDefault:":3264" doc:"Listen address host:port of the API queue nodes copy the function table from."`
-	APIAdvertise string `env:"API_ADVERTISE" doc:"host:port queue nodes dial. Empty: the listen address, and the name of this host where that is on every address."`
-	AdminAddress string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address host:port of /metrics, /health and /ready."`
-	Insecure     bool   `env:"INSECURE" doc:"Allow internal links without TLS that leave this machine."`
+	APIAddress   string `env:"API_ADDRESS" envDefault:":3264" doc:"Listen address (host:port) of the API from which queue nodes copy the function table."`
+	APIAdvertise string `env:"API_ADVERTISE" doc:"Address (host:port) at which queue nodes reach this scaler's API. If empty, the listen address, with this machine's host name if the API listens on all interfaces."`
+	AdminAddress string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address (host:port) for /metrics, /health and /ready."`
+	Insecure     bool   `env:"INSECURE" doc:"Allow internal connections to other machines without TLS."`
 }
 
 // Neighbours holds the addresses of the queue nodes and the bus.
 type Neighbours struct {
-	QueueAPI []string `env:"QUEUE_API" doc:"URLs of the queue nodes' APIs, comma-separated: http://host:3263; with certificates in the secrets directory they are reached by TLS, whatever the scheme."`
-	BusURLs  []string `env:"BUS_URLS" doc:"URLs of the bus on the queue nodes, comma-separated: nats://host:4222; TLS as above."`
+	QueueAPI []string `env:"QUEUE_API" doc:"Comma-separated URLs of the queue nodes' APIs, such as http://queue-0:3263. If the secrets directory has certificates, TLS is used regardless of the scheme."`
+	BusURLs  []string `env:"BUS_URLS" doc:"Comma-separated URLs of the message bus on the queue nodes, such as nats://queue-0:4222. If the secrets directory has certificates, TLS is used regardless of the scheme."`
 }
 
 // Validate implements settings.Validator.
@@ -45,7 +45,7 @@ func (n *Neighbours) Validate() error {
 
 // Sleep holds the timeouts that apply when a function scales down.
 type Sleep struct {
-	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"How long a function going to sleep waits for all edges to stop routing; new work cancels the sleep. 0 does not wait."`
-	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"How long a replica removed by an operator may finish open calls. 0 does not wait."`
-	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long a vanished edge keeps every function from shrinking, unless the orchestrator confirms the edge's death. 0: not at all."`
+	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"Maximum time that a function going to sleep waits for all edges to stop routing to it. A new call cancels the sleep. 0 disables the wait."`
+	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"Maximum time that a replica removed by an operator gets to finish its in-flight calls. 0 disables the wait."`
+	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long scale-down is suspended for all functions after an edge disappears, because it may still have calls in flight. The wait ends early if the orchestrator confirms that the edge has stopped. 0 disables the wait."`
 }

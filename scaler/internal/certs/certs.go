@@ -89,7 +89,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	if !exists[CASecret] || !exists[BusSecret] || !exists[TLSSecret] {
-		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first",
+		return fmt.Errorf("one of the Secrets %s, %s and %s is missing: run `scaler certs init` first",
 			CASecret, BusSecret, TLSSecret)
 	}
 	ca, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"),
@@ -98,7 +98,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	if ca.NotAfter().Before(now.Add(2 * keys.CertificateValidity)) {
-		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/operations/security.md",
+		return fmt.Errorf("the CA in %s expires at %s: replace it as described in docs/operations/security.md",
 			CASecret, ca.NotAfter().Format(time.RFC3339))
 	}
 	oldTLSData, version, _, err := store.Secret(ctx, TLSSecret)

@@ -97,7 +97,7 @@ func installSecret(sourcePath, dir string, ownerID int, chown func(path string, 
 	}
 	return atomicfile.WriteSyncWith(targetPath, content, func(tempPath string) error {
 		if err := chown(tempPath, ownerID, ownerID); err != nil {
-			return fmt.Errorf("giving it to user %d, which needs root and the capability CHOWN: %w", ownerID, err)
+			return fmt.Errorf("changing its owner to user %d, which needs root and the CHOWN capability: %w", ownerID, err)
 		}
 		return nil
 	})

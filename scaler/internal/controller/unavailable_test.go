@@ -30,7 +30,7 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 			}
 			waitForReason("")
 			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) {
-				f.ReplicaCreateError = "no pod can be made: exceeded quota"
+				f.ReplicaCreateError = "cannot create a pod: exceeded quota"
 			})
 			waitForReason("exceeded quota")
 			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) { f.ReplicaCreateError = "" })

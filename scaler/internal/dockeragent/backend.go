@@ -94,7 +94,7 @@ func (d *Driver) nameConflictWarnings(w *workload) []string {
 	for _, other := range d.workloads {
 		if primary := other.primaryContainer(); other != w && other.name == w.name && primary != nil {
 			warnings = append(warnings, fmt.Sprintf(
-				"container %s of project %q has this name, too, and is left alone; give it one of its own, in its labels: %s: %q",
+				"container %s of project %q has the same name and is ignored; give it a unique name with the label %s: %q",
 				primary.state.Name, other.project, labelApp, other.name+"-2"))
 		}
 	}

@@ -61,7 +61,7 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	removedCount, err := removeContainers(ctx, d.engine, idsToRemove)
 	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
 	if err != nil {
-		return fmt.Errorf("clones are left, and `scaler docker-driver sweep` removes them: %w", err)
+		return fmt.Errorf("some clones were not removed; run `scaler docker-driver sweep`: %w", err)
 	}
 	return nil
 }

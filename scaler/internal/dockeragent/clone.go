@@ -37,8 +37,8 @@ func (info *containerInfo) unclonableReason() string {
 	}
 	for _, m := range info.inspected.Mounts {
 		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !isAnonymousVolume(m)) {
-			return fmt.Sprintf("it stays at the replicas its user started, for they would all write to %s; "+
-				"if they may, add to its labels: %s: \"true\"",
+			return fmt.Sprintf("it is not scaled beyond the replicas that you started, "+
+				`because all replicas would write to %s; if that is safe, add the label %s: "true"`,
 				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)
 		}
 	}

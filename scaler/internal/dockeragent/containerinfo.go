@@ -96,7 +96,7 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	info.findAddress(networks)
 	if c.HostConfig.AutoRemove && !info.pausesToSleep() {
 		info.problems = append(info.problems,
-			"the engine removes it when it stops, so it could never wake again; start it without --rm")
+			"Docker removes it when it stops, so it could never wake again; start it without --rm")
 	}
 	return info
 }
@@ -167,16 +167,16 @@ func (info *containerInfo) choosePort() {
 	case err == nil && labelPort > 0 && labelPort < 1<<16:
 		info.port = labelPort
 	case len(ports) == 0:
-		info.addWarning(`it exposes no port, so nobody can call it; add to its service: expose: ["8080"]`)
+		info.addWarning(`it exposes no port, so it cannot be called; add to its service: expose: ["8080"]`)
 	default:
 		info.port = ports[len(ports)-1]
 		if len(ports) > 1 {
-			info.addWarning("it exposes the ports %s, and calls go to the highest; to choose, add to its labels: %s: %q",
+			info.addWarning("it exposes the ports %s, and calls go to the highest; to choose one, add the label %s: %q",
 				joinPorts(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
 		}
 	}
 	if len(publishedPorts) > 0 && !info.state.IsClone {
-		info.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; "+
+		info.addWarning("it publishes port %s on the host, where connections fail while it is asleep; "+
 			"call it through SlimFaas and remove ports: from its service",
 			joinPorts(publishedPorts))
 	}
@@ -262,11 +262,12 @@ func (info *containerInfo) findAddress(networks []string) {
 	networksYAML := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
 	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
 		info.problems = append(info.problems, fmt.Sprintf(
-			"it has no address of its own to be called at; remove network_mode: from its service, and add: %s", networksYAML))
+			"it has no IP address of its own; remove network_mode: from its service, and add: %s", networksYAML))
 	} else if !isAttached {
 		info.problems = append(info.problems,
-			fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: "+
-				"that network with external: true, where another project made it", networksYAML))
+			fmt.Sprintf("it shares no network with SlimFaas; add to its service: %s, "+
+				"and if another project created that network, declare it under the top-level networks: with external: true",
+				networksYAML))
 	}
 }
 

@@ -178,9 +178,9 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if after.Wanted > 0 {
 		return after, nil
 	}
-	reason := "compose is replacing its container at this moment"
+	reason := "Compose is replacing its container"
 	if w.planner.HasFinished() {
-		reason = "it has finished with exit code 0; if it is a server, add to its service: restart: unless-stopped"
+		reason = "it exited with code 0; if it is a server, add to its service: restart: unless-stopped"
 	}
 	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
 }
@@ -194,7 +194,7 @@ func (d *Driver) findScalable(name string) (*workload, error) {
 	case d.shuttingDown:
 		return w, localapi.ErrStopping
 	case d.engineUnreachable:
-		return w, fmt.Errorf("%w: the Docker engine does not answer", localapi.ErrStopping)
+		return w, fmt.Errorf("%w: the Docker engine does not respond", localapi.ErrStopping)
 	}
 	if problems := w.problems(); len(problems) > 0 {
 		return w, fmt.Errorf("%w: %s", localapi.ErrInvalid, problems[0])
@@ -250,7 +250,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 	if a.Kind == plan.CreateClone {
 		primary := w.primaryContainer()
 		if primary == nil {
-			w.planner.RecordActionResult(time.Now(), a, "there is no container to make it from")
+			w.planner.RecordActionResult(time.Now(), a, "there is no container to clone")
 			return
 		}
 		spec = primary.cloneSpec(w.planner.CloneName(a.Number), a.Number)
@@ -271,7 +271,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		log := d.opts.Log.With("fn", w.name, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
 		failureText := ""
 		if err != nil {
-			failureText = fmt.Sprintf("the engine would not %v it: %v", a.Kind, err)
+			failureText = fmt.Sprintf("Docker could not %v it: %v", a.Kind, err)
 			log.Warn("container action failed", "action", a.Kind.String(), "err", err)
 		} else {
 			log.Info("container action completed", "action", a.Kind.String())

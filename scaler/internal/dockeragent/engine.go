@@ -57,7 +57,7 @@ func newEngine(host string) (*engine, error) {
 func (e *engine) resetClient() error {
 	api, err := client.New(e.options...)
 	if err != nil {
-		return fmt.Errorf("making a client of the Docker engine: %w", err)
+		return fmt.Errorf("creating the Docker client: %w", err)
 	}
 	if old := e.client.Swap(api); old != nil {
 		_ = old.Close() // requests in flight continue
@@ -76,7 +76,7 @@ func (e *engine) detectPodman(ctx context.Context) error {
 	defer cancel()
 	version, err := e.api().ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
-		return errors.Join(fmt.Errorf("asking the engine for its version: %w", err), e.resetClient())
+		return errors.Join(fmt.Errorf("getting the Docker engine's version: %w", err), e.resetClient())
 	}
 	e.isPodman.Store(slices.ContainsFunc(version.Components, func(c system.ComponentVersion) bool {
 		return c.Name == "Podman Engine"

@@ -56,8 +56,8 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 		t.problems = append(t.problems, err.Error())
 	}
 	if c.State.Status != container.StateCreated {
-		t.problems = append(t.problems, "its own container was started, which is no run of the job: add to its service: "+
-			"profiles: [jobs], and make it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
+		t.problems = append(t.problems, "its template container was started, which is not a job run: add profiles: [jobs] "+
+			"to its service, and create it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
 	}
 	return t, nil
 }
@@ -126,7 +126,7 @@ func (t *jobTemplate) runSpec(
 	for _, variable := range resolved.Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
 			variable.ResourceFieldRef != nil {
-			return nil, fmt.Errorf("the variable %s refers to an object of Kubernetes", variable.Name)
+			return nil, fmt.Errorf("the variable %s refers to a Kubernetes object", variable.Name)
 		}
 		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(envVar string) bool {
 			return strings.HasPrefix(envVar, variable.Name+"=")
@@ -243,7 +243,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	}
 	if state.Status == container.StateCreated {
 		run.State, run.Detail, run.EndedUnixMs = wire.LocalRunFailed,
-			"the engine could not start it: "+state.Error, createdUnixMs
+			"Docker could not start it: "+state.Error, createdUnixMs
 		return run, 0
 	}
 	// The engine does not keep the start of the first attempt, but the container was created just before it.
@@ -255,7 +255,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 		return run, 0
 	case container.StateRestarting:
 		run.State, run.Attempts = wire.LocalRunRetrying, c.RestartCount
-		run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(state), run.Attempts)
+		run.Detail = fmt.Sprintf("%s; attempt %d, will be retried", describeExit(state), run.Attempts)
 		return run, 0
 	}
 	deadline, policy := runDeadline(c), c.HostConfig.RestartPolicy
@@ -288,7 +288,7 @@ func describeExit(state *container.State) string {
 	code := state.ExitCode
 	switch {
 	case state.OOMKilled && code == signalExitBase+int(syscall.SIGKILL):
-		return "killed: it needed more memory than its limit (OOMKilled)"
+		return "killed for exceeding its memory limit (OOMKilled)"
 	case code > signalExitBase && code < signalExitBase+32:
 		return fmt.Sprintf("exit status %d (signal: %v)", code, syscall.Signal(code-signalExitBase))
 	}

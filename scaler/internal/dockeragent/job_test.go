@@ -43,7 +43,7 @@ func TestRunStateFromContainer(t *testing.T) {
 		"cannot start": {
 			container.State{Status: container.StateCreated, ExitCode: 127, Error: "no such file"}, 0,
 			wire.LocalRun{
-				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file",
+				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "Docker could not start it: no such file",
 				EndedUnixMs: createdAt.UnixMilli(),
 			}, false,
 		},
@@ -51,7 +51,7 @@ func TestRunStateFromContainer(t *testing.T) {
 			container.State{Status: container.StateRestarting, Running: true, Restarting: true, ExitCode: 3}, 1,
 			wire.LocalRun{
 				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3,
-				Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: createdAt.UnixMilli(),
+				Detail: "exit status 3; attempt 1, will be retried", StartedUnixMs: createdAt.UnixMilli(),
 			}, false,
 		},
 		"succeeded": {exitedState(0, finishedAt), 1, wire.LocalRun{
@@ -61,7 +61,7 @@ func TestRunStateFromContainer(t *testing.T) {
 		"failed too often": {
 			oomKilledState, 2, wire.LocalRun{
 				State: wire.LocalRunFailed, Attempts: 3, ExitCode: 137,
-				Detail:        "killed: it needed more memory than its limit (OOMKilled)",
+				Detail:        "killed for exceeding its memory limit (OOMKilled)",
 				StartedUnixMs: createdAt.UnixMilli(), EndedUnixMs: finishedAt.UnixMilli(),
 			}, false,
 		},

@@ -130,7 +130,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 			if engineRefused && r.engine.isPodman.Load() { // Docker stores the error in the container; Podman does not
 				return r.publishFinalState(tracked, wire.LocalRun{
 					State: wire.LocalRunFailed, EndedUnixMs: time.Now().UnixMilli(),
-					Detail: "the engine could not start it: " + err.Error(),
+					Detail: "Docker could not start it: " + err.Error(),
 				}), false
 			}
 			return retryDelay, false
@@ -190,16 +190,16 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 			break // something else is missing, such as a network
 		}
 		detail := "its image " + image +
-			" is not on this machine any more: make the job's container anew, with: docker compose up --no-start " +
+			" is no longer on this machine: recreate the job's container with: docker compose up --no-start " +
 			tracked.job
 		if !strings.HasPrefix(image, "sha256:") {
-			r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: "the engine pulls its image " + image})
+			r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: "pulling the image " + image})
 			err := r.engine.pullImage(tracked.ctx, image)
 			if err == nil {
 				tracked.wakeup.Send()
 				return 0
 			}
-			detail = "the engine cannot pull its image " + image + ": " + err.Error()
+			detail = "cannot pull the image " + image + ": " + err.Error()
 		}
 		if tracked.ctx.Err() != nil {
 			return retryDelay
@@ -208,7 +208,7 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 	}
 	return r.publishFinalState(tracked, wire.LocalRun{
 		State:       wire.LocalRunFailed,
-		Detail:      "the engine would not make its container: " + err.Error(),
+		Detail:      "Docker could not create its container: " + err.Error(),
 		EndedUnixMs: time.Now().UnixMilli(),
 	})
 }

@@ -79,7 +79,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.shuttingDown || r.engineUnreachable {
-		return refuse(localapi.ErrStopping, "the Docker engine does not answer")
+		return refuse(localapi.ErrStopping, "the Docker engine does not respond")
 	}
 	if err := r.publishedState.AdmitStart(request.Name, request.Epoch); err != nil {
 		return wire.LocalRun{}, err
@@ -273,7 +273,7 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 				t, duplicate = duplicate, t
 			}
 			t.problems = append(t.problems,
-				fmt.Sprintf("container %s has this name, too, and is left alone; give it one of its own with the label %s",
+				fmt.Sprintf("container %s has the same name and is ignored; give it a unique name with the label %s",
 					duplicate.sourceContainer.Name[1:], labelApp))
 		}
 		templates[t.name] = t

@@ -186,18 +186,18 @@ type ConflictError struct {
 }
 
 func (c *ConflictError) Error() string {
-	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s",
+	return fmt.Sprintf("%s was changed concurrently: it has %d replicas at revision %s",
 		c.Function, c.Current.DesiredReplicas, c.Current.Revision)
 }
 
 // Errors that callers test for with errors.Is.
 var (
 	// ErrStaleEpoch means that a leader with a higher epoch has made a request. The caller must stop leading.
-	ErrStaleEpoch = errors.New("a newer leader has spoken to the orchestrator")
+	ErrStaleEpoch = errors.New("a newer leader has contacted the orchestrator")
 	// ErrNotFound means that there is no such workload.
 	ErrNotFound = errors.New("the orchestrator has no such workload")
 	// ErrUnreachable means that no response arrived. The request may or may not have been applied.
-	ErrUnreachable = errors.New("the orchestrator did not answer")
+	ErrUnreachable = errors.New("the orchestrator did not respond")
 	// ErrRefused means that the orchestrator rejected the request. The wrapping error says why.
-	ErrRefused = errors.New("the orchestrator refused")
+	ErrRefused = errors.New("the orchestrator rejected the request")
 )

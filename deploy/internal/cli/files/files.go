@@ -49,12 +49,12 @@ func New(environ []string) *cobra.Command {
 			}
 			dir, err := filepath.Abs(dir)
 			if err != nil {
-				return fmt.Errorf("finding the folder: %w", err)
+				return fmt.Errorf("resolving the directory: %w", err)
 			}
 			if info, err := os.Stat(dir); err != nil {
 				return program.UsageErrorf("%w", err)
 			} else if !info.IsDir() {
-				return program.UsageErrorf("%s is no folder", dir)
+				return program.UsageErrorf("%s is not a directory", dir)
 			}
 			port := "0"
 			for _, line := range environ {
@@ -64,7 +64,7 @@ func New(environ []string) *cobra.Command {
 			}
 			log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
 			return run(c.Context(), dir, net.JoinHostPort("127.0.0.1", port), log, func(address string) {
-				fmt.Fprintf(c.OutOrStdout(), "http://%s/ shows %s\n", address, dir)
+				fmt.Fprintf(c.OutOrStdout(), "http://%s/ serves %s\n", address, dir)
 			})
 		},
 	}

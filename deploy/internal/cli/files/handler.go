@@ -44,12 +44,12 @@ func Handler(dir string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
-			http.Error(w, "files can only be read", http.StatusMethodNotAllowed)
+			http.Error(w, "method not allowed: files are read-only", http.StatusMethodNotAllowed)
 			return
 		}
 		root, err := os.OpenRoot(dir)
 		if err != nil {
-			http.Error(w, "the folder of this site is not there", http.StatusNotFound)
+			http.Error(w, "the site's directory does not exist", http.StatusNotFound)
 			return
 		}
 		defer func() { _ = root.Close() }()

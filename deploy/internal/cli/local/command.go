@@ -170,8 +170,7 @@ func ReadManifest(files, envFiles, environ []string) (*manifest.Manifest, error)
 		files = []string{DefaultFile}
 		if _, err := os.Stat(DefaultFile); errors.Is(err, fs.ErrNotExist) {
 			return nil, program.UsageErrorf(
-				"%s: cannot be read: there is none here. Name a manifest with -f, or type `slimfaas init`, which writes one "+
-					"for the application of this folder", DefaultFile)
+				"%s: not found in this directory. Specify a manifest with -f, or run `slimfaas init` to create one", DefaultFile)
 		}
 	}
 	m, err := manifest.Read(files, vars)
@@ -180,7 +179,7 @@ func ReadManifest(files, envFiles, environ []string) (*manifest.Manifest, error)
 	}
 	for _, name := range shadowedNames {
 		m.Warnings = append(m.Warnings, manifest.Problem{
-			Key: "--env-file", Text: name + " is set in the shell, too, and the shell's value counts",
+			Key: "--env-file", Text: name + " is also set in the shell, whose value takes precedence",
 		})
 	}
 	return m, nil

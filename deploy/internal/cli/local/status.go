@@ -74,7 +74,7 @@ func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 	defer cancel()
 	status, err := localapi.NewClient(dir, token).Status(ctx)
 	if err != nil {
-		return status, fmt.Errorf("nothing answers in %s: %w", dir, err)
+		return status, fmt.Errorf("no stack is running in %s: %w", dir, err)
 	}
 	return status, nil
 }
@@ -94,8 +94,8 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		if running := FindRunningStacks(ctx, workDir, o.environ); len(running) > 0 {
 			return running[0].Status, nil
 		}
-		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, " +
-			"name its manifest with -f, or its state directory with --state")
+		return wire.LocalStatus{}, errors.New("no local stack is running here; start one with `slimfaas up`, " +
+			"or specify its manifest with -f or its state directory with --state")
 	}
 	m, err := o.readManifest()
 	if err != nil {

@@ -49,7 +49,7 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 		ForceStopCh: forceStopCh,
 		OnReady: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(),
-				"ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
+				"ready %s\nopen that address in a browser to see the dashboard; press Ctrl-C to stop\n", url)
 		}, Log: log,
 	})
 }

@@ -58,7 +58,7 @@ type commandOrigin struct{ command, sourceFile string }
 // application instead.
 func (o *options) loadApplication(dir string, args []string) (*application, error) {
 	if o.functionName != "" && !manifest.IsValidFunctionName(o.functionName) {
-		return nil, program.UsageErrorf("%q cannot be the name of a function: use %s",
+		return nil, program.UsageErrorf("%q is not a valid function name: use %s",
 			o.functionName, manifest.FunctionNameRule)
 	}
 	// DefaultFile is slimfaas.local.yaml, the manifest that is read if -f names none.
@@ -68,7 +68,7 @@ func (o *options) loadApplication(dir string, args []string) (*application, erro
 	}
 	if len(args) == 0 && (len(o.manifestFiles) > 0 || !errors.Is(err, fs.ErrNotExist)) {
 		if o.saveManifest {
-			return nil, program.UsageErrorf("--save writes what was found without a manifest, and there is one")
+			return nil, program.UsageErrorf("--save writes a new manifest, but one is already in use")
 		}
 		m, err := local.ReadManifest(o.manifestFiles, o.envFiles, o.environ)
 		if err != nil {
@@ -109,7 +109,7 @@ func (o *options) applyNameFlag(a *application) error {
 		return nil
 	}
 	if len(a.manifest.Functions) != 1 {
-		return program.UsageErrorf("--name is for one function, and here are %d: the manifest names them",
+		return program.UsageErrorf("--name needs exactly one function, but there are %d: set their names in the manifest",
 			len(a.manifest.Functions))
 	}
 	oldName := a.manifest.Functions[0].Name
@@ -125,7 +125,7 @@ func (o *options) applyNameFlag(a *application) error {
 func saveManifest(dir string, a *application) error {
 	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return program.UsageErrorf("%s is there already: remove it first", local.DefaultFile)
+		return program.UsageErrorf("%s already exists: remove it first", local.DefaultFile)
 	}
 	if err != nil {
 		return fmt.Errorf("saving the manifest: %w", err)

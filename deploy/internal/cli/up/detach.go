@@ -31,7 +31,7 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions ses
 		return fmt.Errorf("finding this program: %w", err)
 	}
 	if err := sessions.create(); err != nil {
-		return fmt.Errorf("creating the log's directory: %w; XDG_STATE_HOME can name another place", err)
+		return fmt.Errorf("creating the log directory: %w; set XDG_STATE_HOME to use another location", err)
 	}
 	log, err := os.OpenFile(sessions.logPath(projectDir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -30,7 +30,7 @@ Other directories keep running. Pending async calls are kept for the next "slimf
 		RunE: func(c *cobra.Command, _ []string) error {
 			projectDir, err := os.Getwd()
 			if err != nil {
-				return fmt.Errorf("finding this folder: %w", err)
+				return fmt.Errorf("getting the working directory: %w", err)
 			}
 			sessions, err := openRegistry(environ)
 			if err != nil {
@@ -67,10 +67,10 @@ func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectD
 	case stoppedAny:
 		fmt.Fprintln(out, "stopped")
 	case len(otherProjectDirs) > 0:
-		fmt.Fprintf(out, "nothing is running for this folder; these are running: %s\n",
+		fmt.Fprintf(out, "nothing is running for this directory; these are running: %s\n",
 			strings.Join(slices.Compact(otherProjectDirs), ", "))
 	default:
-		fmt.Fprintln(out, "nothing is running for this folder")
+		fmt.Fprintln(out, "nothing is running for this directory")
 	}
 	return nil
 }

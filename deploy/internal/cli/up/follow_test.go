@@ -64,8 +64,8 @@ func TestDescribeIdleTimeout(t *testing.T) {
 	for _, seconds := range []int{0, 1, 10, 60, 300} {
 		got = append(got, describeIdleTimeout(seconds))
 	}
-	if want := []string{"after each call", "after a quiet second", "after 10 quiet seconds", "after a quiet minute",
-		"after 5 quiet minutes"}; !slices.Equal(got, want) {
+	if want := []string{"after each call", "after 1s without calls", "after 10s without calls",
+		"after 1m without calls", "after 5m without calls"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

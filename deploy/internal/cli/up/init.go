@@ -22,7 +22,7 @@ func NewInit(environ []string) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := os.Getwd()
 			if err != nil {
-				return fmt.Errorf("finding this folder: %w", err)
+				return fmt.Errorf("getting the working directory: %w", err)
 			}
 			// The empty name keeps the detected function name. args, if any, replace the detected start
 			// command.
@@ -31,7 +31,7 @@ func NewInit(environ []string) *cobra.Command {
 				err = saveManifest(dir, app)
 			}
 			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", local.DefaultFile)
+				fmt.Fprintf(c.OutOrStdout(), "wrote %s; run `slimfaas up` to start it\n", local.DefaultFile)
 			}
 			return err
 		},

@@ -5,6 +5,9 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // printer writes whole lines. It is safe for concurrent use.
@@ -48,19 +51,12 @@ func (p *printer) setPrefixWidthFor(names []string) {
 }
 
 // describeIdleTimeout tells when an idle function is scaled to zero, as a phrase that completes "it sleeps",
-// such as "after 5 quiet minutes".
+// such as "after 5m without calls".
 func describeIdleTimeout(seconds int) string {
-	switch {
-	case seconds == 0:
+	if seconds == 0 {
 		return "after each call"
-	case seconds == 60:
-		return "after a quiet minute"
-	case seconds%60 == 0:
-		return fmt.Sprintf("after %d quiet minutes", seconds/60)
-	case seconds == 1:
-		return "after a quiet second"
 	}
-	return fmt.Sprintf("after %d quiet seconds", seconds)
+	return "after " + typed.FormatDuration(time.Duration(seconds)*time.Second) + " without calls"
 }
 
 // formatCommand returns a command for display. Of `sh -c SCRIPT`, which is how a shell command line is run,

@@ -114,7 +114,7 @@ func (s runningSession) hasExited() bool {
 func (r sessionRegistry) listRunning() ([]runningSession, error) {
 	entries, err := os.ReadDir(string(r))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("listing the running folders: %w", err)
+		return nil, fmt.Errorf("listing the running projects: %w", err)
 	}
 	var sessions []runningSession
 	for _, entry := range entries {

@@ -96,11 +96,11 @@ func (s *session) run(ctx context.Context) error {
 		case errors.As(err, &rejection):
 			return err
 		case !lastCrashAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
-			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)",
+			return fmt.Errorf("SlimFaas exited again, giving up: %s (log: %s)",
 				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLogName))
 		default:
 			lastCrashAt = time.Now()
-			s.printer.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
+			s.printer.printf("SlimFaas exited (%s); restarting it", s.location.exitReason())
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (s *session) printSummary() {
 		names = append(names, name)
 		if name != f.Name {
 			s.printer.printf("%s runs as %s: %s",
-				f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another folder has that name"))
+				f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another directory uses that name"))
 		}
 		functionSummary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)
 		if f.DebugURL != "" {
@@ -150,20 +150,19 @@ func (s *session) printSummary() {
 		// host is NAME.localhost, or "" if the name is not valid in a host name.
 		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
 			s.printer.printf("%s: %s", functionSummary, hostURL(s.joinResult.URL, host))
-			s.printer.printf("  where *.localhost is not known: %s", address)
+			s.printer.printf("  if *.localhost does not resolve: %s", address)
 		} else {
 			s.printer.printf("%s: %s", functionSummary, address)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
 		names = append(names, s.assignedName(p.Name))
-		s.printer.printf("%s runs beside it: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
+		s.printer.printf("%s runs alongside: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
 	}
 	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
 	if s.supervisorIsOutdated() {
-		s.printer.printf("warning: this folder joined a stack of an earlier release, " +
-			"which lets other web sites call your applications " +
-			"and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
+		s.printer.printf("warning: this directory joined a stack of an earlier release, which lets other web sites call " +
+			"your applications and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
 	}
 	s.printer.setPrefixWidthFor(names)
 	s.onReady()
@@ -278,7 +277,7 @@ func (s *session) awaitShutdown() {
 	if s.joinResult.Type == "" { // the supervisor never accepted the project, so nothing is running
 		return
 	}
-	s.printer.printf("ending; calls that wait are kept for the next `slimfaas up`")
+	s.printer.printf("stopping; pending async calls are kept for the next `slimfaas up`")
 	for ctx.Err() == nil {
 		status, err := s.client.Status(ctx)
 		if err != nil { // the whole stack is stopping; the supervisor holds local.lock until it exits

@@ -51,7 +51,7 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 		messages = append(messages, "is awake")
 	// Wanted is the desired replica count. It is also zero during a restart, which is not sleep.
 	case workload.Wanted == 0 && tracker.desiredReplicas > 0 && !workload.Restarting:
-		messages = append(messages, "sleeps, and wakes with its next call")
+		messages = append(messages, "is asleep; the next call wakes it")
 	}
 	tracker.desiredReplicas, tracker.wasAwake, tracker.problems = workload.Wanted, awake, problems
 	return messages

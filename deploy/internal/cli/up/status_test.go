@@ -32,7 +32,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		{9, 1, oneReplica(wire.LocalBackoff, "exit status 1; crash 1"), []string{"is down: exit status 1; crash 1"}},
 		{9, 1, oneReplica(wire.LocalBackoff, "exit status 1; crash 1"), nil},
 		{10, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
-		{11, 0, oneReplica(wire.LocalStopping, ""), []string{"sleeps, and wakes with its next call"}},
+		{11, 0, oneReplica(wire.LocalStopping, ""), []string{"is asleep; the next call wakes it"}},
 		{12, 0, nil, nil},
 		{13, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
 		{14, 1, oneReplica(wire.LocalStopping, ""), nil}, // a restart

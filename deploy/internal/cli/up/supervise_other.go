@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errUnsupportedOS = errors.New("`slimfaas up` runs on Linux and macOS; `make up` starts SlimFaas in containers here")
+var errUnsupportedOS = errors.New("`slimfaas up` runs only on Linux and macOS; " +
+	"use `make up` to run SlimFaas in containers")
 
 // NewSuperviseCommand returns a command that always fails. On Linux and macOS, this hidden command runs SlimFaas in
 // the background for `slimfaas up`, and the argument is the environment.

@@ -33,7 +33,7 @@ func NewSuperviseCommand(environ []string) *cobra.Command {
 			}
 			environ := withAbsoluteFileVars(environ)
 			if err := os.Chdir(args[0]); err != nil { // leave the project's directory, which may be deleted later
-				return fmt.Errorf("going to the state directory: %w", err)
+				return fmt.Errorf("changing to the state directory: %w", err)
 			}
 			ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()

@@ -41,7 +41,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
 	if err := os.MkdirAll(l.stateDir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the state directory: %w; XDG_STATE_HOME can name another place", err)
+		return nil, fmt.Errorf("creating the state directory: %w; set XDG_STATE_HOME to use another location", err)
 	}
 	release, err := acquireFileLock(ctx, filepath.Join(l.stateDir, "start.lock"))
 	if err != nil {
@@ -61,12 +61,12 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 		}
 		select {
 		case <-exited:
-			return nil, fmt.Errorf("SlimFaas does not start: %s", l.exitReason())
+			return nil, fmt.Errorf("SlimFaas failed to start: %s", l.exitReason())
 		default:
 		}
 		if !notify.Sleep(ctx, pollInterval) {
 			stop()
-			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)",
+			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (log: %s)",
 				ctx.Err(), filepath.Join(l.stateDir, supervisorLogName))
 		}
 	}
@@ -139,5 +139,5 @@ func (l stackLocation) exitReason() string {
 
 // errForegroundStack means that the state directory is in use by `slimfaas local up`, whose supervisor does
 // not let `slimfaas up` add projects.
-var errForegroundStack = errors.New("a `make run` or `slimfaas local up` of this folder runs: " +
-	"end it with Ctrl-C in its terminal, and then type `slimfaas up` again")
+var errForegroundStack = errors.New("`make run` or `slimfaas local up` is running in this directory: " +
+	"stop it with Ctrl-C in its terminal, then run `slimfaas up` again")

@@ -66,7 +66,7 @@ func New(environ []string) *cobra.Command {
 func (o *options) run(c *cobra.Command, args []string) error {
 	dir, err := os.Getwd()
 	if err != nil {
-		return fmt.Errorf("finding this folder: %w", err)
+		return fmt.Errorf("getting the working directory: %w", err)
 	}
 	app, err := o.loadApplication(dir, args)
 	if err != nil {
@@ -110,7 +110,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	}
 	entry, err := sessions.register(record)
 	if err != nil { // not fatal: a project with its own state directory can run without a writable home
-		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this folder: %v\n", err)
+		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this directory: %v\n", err)
 		return s.run(c.Context())
 	}
 	defer entry.remove()

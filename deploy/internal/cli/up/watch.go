@@ -76,7 +76,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 			if !affected || !processStates.shouldBeRunning(t.restartRequest) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
-			s.printer.printf("%s starts again: %s has changed", t.name, path)
+			s.printer.printf("restarting %s: %s has changed", t.name, path)
 			if err := s.requestRestart(ctx, t.restartRequest); err != nil && ctx.Err() == nil {
 				s.printer.printf("%s could not be restarted: %v", t.name, err)
 			}
@@ -147,7 +147,7 @@ func (s *session) reportManifestEdits(ctx context.Context) {
 				content, _ = os.ReadFile(path) // an unreadable file counts as a missing one
 			}
 			if !isFirstPoll && !bytes.Equal(content, lastContents[path]) {
-				s.printer.printf("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
+				s.printer.printf("%s has changed, but is read only at startup: to apply it, %s", filepath.Base(path), remedy)
 			}
 			lastContents[path] = content
 		}

@@ -36,7 +36,7 @@ func (f Finding) String() string {
 
 // Report is the result of checking one file.
 type Report struct {
-	FileKind      string // the type of file, such as "a compose file"
+	FileKind      string // the type of file, such as "a Compose file"
 	FunctionCount int
 	JobCount      int
 	Findings      []Finding
@@ -64,7 +64,7 @@ var ErrLocalManifest = errors.New("a local manifest")
 
 // CheckFile validates all YAML documents in the content of a file.
 func CheckFile(content []byte) (*Report, error) {
-	r := &Report{FileKind: "objects of Kubernetes", functionNames: map[string]bool{}}
+	r := &Report{FileKind: "Kubernetes objects", functionNames: map[string]bool{}}
 	hasContent := false
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
@@ -94,12 +94,12 @@ func CheckFile(content []byte) (*Report, error) {
 		case mappingValue(root, "functions") != nil && mappingValue(root, "apiVersion") == nil:
 			return nil, ErrLocalManifest
 		case isHelmValues(root):
-			r.FileKind = "values of the chart"
+			r.FileKind = "Helm chart values"
 			r.checkHelmValues(root)
 		default:
 			r.checkNestedAnnotations(root, "")
 			if services := mappingValue(root, "services"); services != nil {
-				r.FileKind = "a compose file"
+				r.FileKind = "a Compose file"
 				r.checkComposeDependsOn(services)
 			} else {
 				r.checkKubernetesObject(root)
@@ -202,7 +202,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 			reason = fmt.Sprintf("%s is %q", function.AnnotationFunction, text)
 		}
 		r.missingFunctionWarnings = append(r.missingFunctionWarnings, Finding{
-			Line: n.Line, Name: name, Text: "it has SlimFaas annotations and is no function: " + reason,
+			Line: n.Line, Name: name, Text: "it has SlimFaas annotations but is not a function: " + reason,
 		})
 	}
 	_, problems := function.Parse(strings.ToLower(name), annotations)

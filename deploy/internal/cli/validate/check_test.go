@@ -16,7 +16,7 @@ func TestCheckFileReportsFindingsForEachFileKind(t *testing.T) {
 		wantCounts   string
 		wantFindings []string // a substring of each expected finding
 	}{
-		"objects of Kubernetes": {`
+		"Kubernetes objects": {`
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: shop}
@@ -35,9 +35,9 @@ metadata:
   annotations: {SlimFaas/Job: "true", SlimFaas/Schedule: x}
 `, "1 1", []string{
 			`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: unknown annotation SlimFaas/ReplicaMin",
-			"17: nightly: warning: SlimFaas/Schedule is no annotation of a job",
+			"17: nightly: warning: SlimFaas/Schedule is not a known job annotation",
 		}},
-		"a compose file": {`
+		"a Compose file": {`
 services:
   web:
     image: nginx
@@ -52,18 +52,18 @@ services:
     image: postgres
     labels: {SlimFaas/DependsOn: x, other: y}
 `, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored",
-			"14: db: warning: it has SlimFaas annotations and is no function: SlimFaas/Function: \"true\" is missing",
-			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" must be`,
-			"is no function: slimfaas/function must be spelled SlimFaas/Function",
+			`14: db: warning: it has SlimFaas annotations but is not a function: SlimFaas/Function: "true" is missing`,
+			`7: one: warning: it has SlimFaas annotations but is not a function: SlimFaas/Function="perhaps" must be`,
+			"is not a function: slimfaas/function must be spelled SlimFaas/Function",
 			"9: two: warning: unknown annotation slimfaas/function",
-			`three: warning: it has SlimFaas annotations and is no function: SlimFaas/Function is "no"`}},
-		"values of the chart": {`
+			`three: warning: it has SlimFaas annotations but is not a function: SlimFaas/Function is "no"`}},
+		"Helm chart values": {`
 jobs: "false"
 edge: {replica: 5, replicas: two}
 global: {x: 1}
 `, "0 0", []string{
-			"edge.replicas", `2: jobs: "false" is no value for it: expected true or false without quotes`,
-			"edge.replica: warning: it is not known and is ignored; did you mean replicas?",
+			"edge.replicas", `2: jobs: invalid value "false": expected true or false without quotes`,
+			"edge.replica: warning: unknown key is ignored; did you mean replicas?",
 		}},
 	} {
 		r, err := CheckFile([]byte(c.text))
@@ -91,7 +91,7 @@ global: {x: 1}
 		t.Error("invalid YAML was accepted")
 	}
 	for text, want := range map[string]string{
-		"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8",
+		"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 is not valid UTF-8",
 	} {
 		if _, err := CheckFile([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
@@ -107,7 +107,7 @@ global: {x: 1}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := CheckFile(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "values of the chart" {
+	if r, err := CheckFile(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "Helm chart values" {
 		t.Errorf("the chart's own values: %+v, %v", r, err)
 	}
 }

@@ -68,7 +68,7 @@ func (r *Report) checkHelmValues(n *yaml.Node) {
 			}
 			r.Findings = append(r.Findings, Finding{
 				Line: line, Name: strings.Join(cause.InstanceLocation, "."), IsError: true,
-				Text: fmt.Sprintf("%q is no value for it: expected %s", valueNode.Value, describeExpected(cause.InstanceLocation)),
+				Text: fmt.Sprintf("invalid value %q: expected %s", valueNode.Value, describeExpected(cause.InstanceLocation)),
 			})
 		}
 	}
@@ -87,7 +87,7 @@ func (r *Report) warnUnknownKeys(n *yaml.Node, section string) {
 		if name := n.Content[i].Value; !slices.Contains(knownKeys[section], name) {
 			r.Findings = append(r.Findings, Finding{
 				Line: n.Content[i].Line, Name: strings.TrimPrefix(section+"."+name, "."),
-				Text: "it is not known and is ignored" + didYouMean(name, knownKeys[section]),
+				Text: "unknown key is ignored" + didYouMean(name, knownKeys[section]),
 			})
 		}
 	}

@@ -21,7 +21,7 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	}
 	for _, j := range jobs {
 		if _, exists := r.jobs[j.Name]; exists {
-			return fmt.Errorf("adding %s: %w: there is one", j.Name, localapi.ErrConflict)
+			return fmt.Errorf("adding %s: %w: it already exists", j.Name, localapi.ErrConflict)
 		}
 	}
 	for _, j := range jobs {

@@ -110,7 +110,7 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	for _, variable := range j.Configuration.ApplyToRun(requested).Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
 			variable.ResourceFieldRef != nil {
-			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to an object of Kubernetes",
+			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to a Kubernetes object",
 				request.Name, localapi.ErrInvalid, variable.Name)
 		}
 	}
@@ -129,7 +129,7 @@ func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 		rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
 		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 	} else {
-		rn.jobPresence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
+		rn.jobPresence, state.Detail = jobAbsent, "its job is not loaded: run `slimfaas up` in the job's directory"
 	}
 	r.runStates.Publish(state)
 }
@@ -193,7 +193,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		retryDelay := backoff.Delay(attempt)
 		r.updateRun(rn, func(published *wire.LocalRun) {
 			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, exitCode,
-				fmt.Sprintf("%s; attempt %d, again in %v", detail, attempt, retryDelay)
+				fmt.Sprintf("%s; attempt %d, retrying in %v", detail, attempt, retryDelay)
 		})
 		timer := time.NewTimer(retryDelay)
 		select {
@@ -243,7 +243,7 @@ func (r *Runner) runAttempt(
 	j manifest.Job, rn *run, attempt int, deadlineExpired <-chan struct{},
 ) (exitCode int, detail, output string, stopped bool) {
 	if isClosed(rn.stopCh) {
-		return 128, "it was stopped before it began again", "", true
+		return 128, "it was stopped before its next attempt", "", true
 	}
 	r.updateRun(rn, func(published *wire.LocalRun) {
 		published.State, published.Attempts, published.Detail = wire.LocalRunRunning, attempt, ""

@@ -47,7 +47,7 @@ func ReserveBlock(name string) (*Block, error) {
 		}
 		_ = lock.Close()
 	}
-	return nil, fmt.Errorf("no block of ports is free: %d stacks run", blockCount)
+	return nil, fmt.Errorf("no block of ports is free: %d stacks are running", blockCount)
 }
 
 // lockDir creates and returns the directory of the lock files through which this user's stacks coordinate.
@@ -67,9 +67,9 @@ func checkPrivateDir(dir string) error {
 		return fmt.Errorf("checking the port lock directory: %w", err)
 	}
 	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || int(stat.Uid) != os.Getuid() || stat.Mode&0o022 != 0 {
-		return fmt.Errorf("%s says which ports are taken, so it has to be a directory of user %d to which nobody else can "+
-			"write; it is of user %d, "+
-			"with mode %o: remove it, or set TMPDIR to a directory of your own", dir, os.Getuid(), stat.Uid, stat.Mode)
+		return fmt.Errorf("%s records which ports are in use, so it must be a directory owned by user %d that nobody else "+
+			"can write to; it is owned by user %d and has mode %o: remove it, or set TMPDIR to a directory of your own",
+			dir, os.Getuid(), stat.Uid, stat.Mode)
 	}
 	return nil
 }

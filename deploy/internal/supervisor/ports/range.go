@@ -60,7 +60,8 @@ func (a *Allocator) Allocate() (int, error) {
 		}
 	}
 	// processPorts is the manifest's setting for the range.
-	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", a.minPort, a.maxPort, len(a.allocated))
+	return 0, fmt.Errorf("no port in processPorts %d–%d is free (SlimFaas uses %d of them)",
+		a.minPort, a.maxPort, len(a.allocated))
 }
 
 // open opens the shared lock file, unless it is already open.

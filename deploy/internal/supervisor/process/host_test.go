@@ -146,9 +146,9 @@ func TestStartExplainsInvalidCommand(t *testing.T) {
 		want string
 	}{
 		{nil, dir, "no command"},
-		{[]string{"true"}, "/nowhere", "working directory /nowhere is not there"},
-		{[]string{"./nothing"}, dir, "nothing is not there"},
-		{[]string{"./plain"}, dir, "plain cannot be executed"},
+		{[]string{"true"}, "/nowhere", "working directory /nowhere does not exist"},
+		{[]string{"./nothing"}, dir, "nothing does not exist"},
+		{[]string{"./plain"}, dir, "plain is not executable"},
 		{[]string{"no-such-program"}, dir, "no-such-program is not in PATH"},
 	} {
 		_, err := testManager.Start(Spec{Name: "mistake", Argv: c.argv, Dir: c.dir, Env: os.Environ()})

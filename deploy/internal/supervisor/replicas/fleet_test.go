@@ -393,7 +393,7 @@ func TestStartFailureIsReportedAndRetried(t *testing.T) {
 	fixture.waitFor("the second crash", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
-	if !strings.Contains(fixture.state.Replicas[0].Detail, "nothing-here is not there") {
+	if !strings.Contains(fixture.state.Replicas[0].Detail, "nothing-here does not exist") {
 		t.Errorf("the reason is %q", fixture.state.Replicas[0].Detail)
 	}
 }
@@ -456,14 +456,14 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 	name := fixture.state.Replicas[0].Name
 	fixture.scale(0, 1)
 	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
-	// The demo program prints "told to end" when it receives the signal.
+	// The demo program prints "shutting down" when it receives the signal.
 	var log []byte
 	testkit.Eventually(t, 10*time.Second, "its last line is copied into its log", func() (copied bool) {
 		log, _ = os.ReadFile(filepath.Join(testDir, "logs", name+".log"))
-		return strings.Contains(string(log), "told to end")
+		return strings.Contains(string(log), "shutting down")
 	})
 	if hook := strings.Index(string(log), "asked by the shutdown hook"); hook < 0 ||
-		hook > strings.Index(string(log), "told to end") {
+		hook > strings.Index(string(log), "shutting down") {
 		t.Errorf("want the hook, then the signal; the log is\n%s", log)
 	}
 }

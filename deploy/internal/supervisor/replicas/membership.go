@@ -28,7 +28,7 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 	}
 	for _, fn := range functions {
 		if f.workloads[fn.Name] != nil {
-			return fmt.Errorf("adding %s: %w: there is one", fn.Name, localapi.ErrConflict)
+			return fmt.Errorf("adding %s: %w: it already exists", fn.Name, localapi.ErrConflict)
 		}
 	}
 	for _, fn := range functions {

@@ -477,7 +477,8 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	}
 	if dotnetName := cluster.dotnetSlimFaasByNamespace[r.namespace]; dotnetName != "" {
 		w.ExternallyManaged = true
-		w.ManagedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
+		w.ManagedBy = fmt.Sprintf(
+			"SlimFaas for .NET runs in namespace %s (StatefulSet %s): remove it, because both would scale the same functions",
 			r.namespace, dotnetName)
 	}
 	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
@@ -487,13 +488,13 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	flagMissingPort(w.Replicas)
 	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
 		w.DriverWarnings = append(w.DriverWarnings,
-			"the scaler may not read Services, so the port to call is taken from the pods alone; "+
-				"let it get, list and watch them, or write "+function.AnnotationPort)
+			"the scaler has no permission to read Services, so the port is chosen from the pods alone; allow it to get, "+
+				"list and watch Services, or set "+function.AnnotationPort)
 	}
 	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && cluster.isPodPatchForbidden(r.namespace) {
 		w.DriverWarnings = append(w.DriverWarnings,
-			"Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
-				"let the scaler mark them: component deletion-cost")
+			"on scale-down, Kubernetes chooses which pods to delete and may choose one with calls in flight; "+
+				"add the deletion-cost component so that the scaler can mark idle pods")
 	}
 	if !w.ExternallyManaged {
 		w.DriverWarnings = append(w.DriverWarnings, cluster.scalingWarnings(o, hints.services)...)
@@ -515,8 +516,8 @@ func flagMissingPort(replicas []orchestrator.Replica) {
 	for i := range replicas {
 		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.TerminatingOrFailed {
 			r.Phase = orchestrator.Pending
-			r.NotReadyReason = `nothing names the port to call: make a Service for it, add ports: [{containerPort: ` +
-				`8080}] to its container, or SlimFaas/Port: "8080"`
+			r.NotReadyReason = "no port is declared: create a Service for it, add ports: [{containerPort: " +
+				`8080}] to its container, or set SlimFaas/Port: "8080"`
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact 
 	if alreadyLogged {
 		return
 	}
-	d.log.Error("a permission is missing", "resource", resource, "namespace", scope, "costs", impact,
+	d.log.Error("missing permission", "resource", resource, "namespace", scope, "costs", impact,
 		"add to the "+roleKind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}",
 			group, resource, verbs))
 }

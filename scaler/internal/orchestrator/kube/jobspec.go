@@ -37,7 +37,7 @@ const extraJobTTL = time.Hour
 func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
 	if c.Spec.Suspend == nil || !*c.Spec.Suspend {
 		problems = append(problems,
-			"the CronJob is not suspended, so Kubernetes runs it by its own schedule, too: write suspend: true")
+			"the CronJob is not suspended, so Kubernetes also runs it on its own schedule: set suspend: true")
 	}
 	template := &c.Spec.JobTemplate.Spec
 	base := job.Configuration{
@@ -222,7 +222,7 @@ func variableToKube(v job.Variable) (corev1.EnvVar, error) {
 	case v.ResourceFieldRef != nil:
 		divisor, err := quantity.ParseQuantity(cmp.Or(v.ResourceFieldRef.Divisor, "0"))
 		if err != nil {
-			return e, fmt.Errorf("%w: the divisor %q of variable %s is no quantity",
+			return e, fmt.Errorf("%w: the divisor %q of variable %s is not a valid quantity",
 				orchestrator.ErrRefused, v.ResourceFieldRef.Divisor, v.Name)
 		}
 		e.ValueFrom = &corev1.EnvVarSource{ResourceFieldRef: &corev1.ResourceFieldSelector{
@@ -237,7 +237,7 @@ func parseQuantities(quantities map[string]string) (corev1.ResourceList, error) 
 	for name, text := range quantities {
 		parsed, err := quantity.ParseQuantity(text)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s %q is no quantity", orchestrator.ErrRefused, name, text)
+			return nil, fmt.Errorf("%w: %s %q is not a valid quantity", orchestrator.ErrRefused, name, text)
 		}
 		list[corev1.ResourceName(name)] = parsed
 	}
@@ -351,13 +351,13 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 	case anyRunning, lastAttempt != nil && lastAttempt.ExitCode == 0:
 		run.Phase, run.Detail = orchestrator.RunRunning, ""
 	case trueJobCondition(j, batchv1.JobFailureTarget) != nil: // JobFailed follows once its pods have terminated
-		run.Phase, run.Detail = orchestrator.RunRunning, "it has failed, and its pods are being ended"
+		run.Phase, run.Detail = orchestrator.RunRunning, "it has failed, and its pods are terminating"
 	case trueJobCondition(j, batchv1.JobSuspended) != nil:
-		run.Detail = "its Job is suspended (spec.suspend), as by a queue manager"
+		run.Detail = "its Job is suspended (spec.suspend), for example by a queue manager"
 	case run.Attempts > 0:
 		run.Phase = orchestrator.RunRetrying
 		if lastAttempt != nil {
-			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(lastAttempt), run.Attempts)
+			run.Detail = fmt.Sprintf("%s; attempt %d, will be retried", describeExit(lastAttempt), run.Attempts)
 		}
 	}
 	return run
@@ -428,7 +428,7 @@ func describeExit(e *endedAttempt) string {
 	text := fmt.Sprintf("exit status %d", e.ExitCode)
 	switch {
 	case e.Reason == "OOMKilled":
-		text = "killed: it needed more memory than its limit (OOMKilled)"
+		text = "killed for exceeding its memory limit (OOMKilled)"
 	case e.Signal > 0:
 		text = "killed by signal: " + syscall.Signal(e.Signal).String()
 	case e.ExitCode > 128 && e.ExitCode <= 128+31:

@@ -206,7 +206,7 @@ func TestRunFromJob(t *testing.T) {
 			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
-				Detail: "exit status 3; attempt 1, it will be tried again",
+				Detail: "exit status 3; attempt 1, will be retried",
 			},
 		},
 		"retry without an image": { // the image is not blamed, because the run has already had an attempt
@@ -216,7 +216,7 @@ func TestRunFromJob(t *testing.T) {
 			},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
-				Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2",
+				Detail: "exit status 3; attempt 1, will be retried", Host: "10.0.0.2",
 			},
 		},
 		"about to fail": {
@@ -224,12 +224,12 @@ func TestRunFromJob(t *testing.T) {
 			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunRunning, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
-				Detail: "it has failed, and its pods are being ended",
+				Detail: "it has failed, and its pods are terminating",
 			},
 		},
 		"suspended": {
 			status: statusWithCondition(batchv1.JobSuspended, "JobSuspended"),
-			want:   orchestrator.Run{Detail: "its Job is suspended (spec.suspend), as by a queue manager"},
+			want:   orchestrator.Run{Detail: "its Job is suspended (spec.suspend), for example by a queue manager"},
 		},
 		"restarted in the same pod": {
 			status: batchv1.JobStatus{StartTime: new(unixTime(1))},
@@ -257,7 +257,7 @@ func TestRunFromJob(t *testing.T) {
 			},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, StartedAt: unixTime(5).Time, EndedAt: unixTime(99).Time,
-				Detail: "killed: it needed more memory than its limit (OOMKilled)",
+				Detail: "killed for exceeding its memory limit (OOMKilled)",
 			},
 		},
 		"killed at the deadline": {

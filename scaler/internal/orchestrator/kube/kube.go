@@ -195,7 +195,7 @@ func parseNamespaces(configured []string, ownNamespace string) ([]string, error)
 	case len(namespaces) == 0:
 		return []string{ownNamespace}, nil
 	case slices.Contains(namespaces, allNamespaces) && len(namespaces) > 1:
-		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other",
+		return nil, fmt.Errorf("namespaces %s: %q means all namespaces and cannot be combined with others",
 			strings.Join(namespaces, ","), allNamespaces)
 	case namespaces[0] == allNamespaces:
 		return []string{""}, nil

@@ -290,7 +290,7 @@ func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (
 func (c *leaseClient) logIfForbidden(err error) error {
 	if isForbidden(err) {
 		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update",
-			"no scaler leads: nothing is put to sleep, and queued calls wake no function")
+			"no scaler can become leader: no function goes to sleep, and async calls wake no function")
 	}
 	return err
 }

@@ -45,16 +45,16 @@ var remedies = []struct {
 	remedy  string
 }{
 	{regexp.MustCompile(`serviceaccount "([^"]+)" not found`),
-		"make it: kubectl -n %[1]s create serviceaccount %[2]s; or take serviceAccountName out of the pod template"},
+		"create it: kubectl -n %[1]s create serviceaccount %[2]s; or remove serviceAccountName from the pod template"},
 	{regexp.MustCompile(`exceeded quota: ([^ ,]+)`),
-		"raise it: kubectl -n %[1]s edit resourcequota %[2]s; or ask for less in resources"},
+		"raise the quota: kubectl -n %[1]s edit resourcequota %[2]s; or request fewer resources"},
 	{regexp.MustCompile(`failed calling webhook "([^"]+)"`),
-		"the webhook %[2]s does not answer: repair it, or remove its configuration"},
+		"the webhook %[2]s does not respond: fix it, or remove its configuration"},
 }
 
 // describePodCreateError turns the API server's message into text for users, with a remedy if one is known.
 func describePodCreateError(namespace, message string) string {
-	text := "no pod can be made: " + strings.ToValidUTF8(message[:min(len(message), maxPodCreateErrorBytes)], "")
+	text := "cannot create a pod: " + strings.ToValidUTF8(message[:min(len(message), maxPodCreateErrorBytes)], "")
 	for _, entry := range remedies {
 		if match := entry.pattern.FindStringSubmatch(message); match != nil {
 			return text + "; " + fmt.Sprintf(entry.remedy, namespace, match[1])
@@ -98,9 +98,9 @@ func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
 		case isForbidden(err):
 			s.logMissingPermission("events", "", r.namespace, "list",
 				"the reason why a StatefulSet gets no pods is not reported")
-			reason = fmt.Sprintf(`no pod is made, and the scaler may not read why; `+
-				`add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}, `+
-				"or see kubectl -n %s describe statefulset %s", r.namespace, r.name)
+			reason = fmt.Sprintf("no pod was created, and the scaler has no permission to read why; add to its Role: "+
+				`{apiGroups: [""], resources: [events], verbs: [list]}, or see kubectl -n %s describe statefulset %s`,
+				r.namespace, r.name)
 		case err != nil:
 			continue
 		}

@@ -16,7 +16,7 @@ func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 	for message, remedy := range map[string]string{
 		`pods "web-1" is forbidden: error looking up service account ns/ghost: serviceaccount "ghost" not found`: "kubectl -n ns create serviceaccount ghost",
 		`pods "web-1" is forbidden: exceeded quota: few, requested: pods=1, used: pods=0, limited: pods=0`:       "kubectl -n ns edit resourcequota few",
-		`Internal error occurred: failed calling webhook "check.example.com": connection refused`:                "the webhook check.example.com does not answer",
+		`Internal error occurred: failed calling webhook "check.example.com": connection refused`:                "the webhook check.example.com does not respond",
 		`pods "web-1" is forbidden: violates PodSecurity "restricted:latest": seccompProfile`:                    `violates PodSecurity "restricted:latest"`,
 	} {
 		one := int32(1)

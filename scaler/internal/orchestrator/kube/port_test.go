@@ -227,7 +227,7 @@ func TestForbiddenServicesCauseWarning(t *testing.T) {
 		cluster.putPod(testPod())
 		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if len(w.DriverWarnings) != test.wantWarnings ||
-			test.wantWarnings > 0 && !strings.Contains(w.DriverWarnings[0], "may not read Services") ||
+			test.wantWarnings > 0 && !strings.Contains(w.DriverWarnings[0], "no permission to read Services") ||
 			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}

@@ -199,7 +199,7 @@ func (d *Driver) CopyReplicaOutput(
 	}
 	d.mu.Unlock()
 	if pod == nil {
-		return fmt.Errorf("%w: %s has no such pod now, and Kubernetes keeps no output of pods that are gone",
+		return fmt.Errorf("%w: %s has no such pod, and Kubernetes keeps no logs of deleted pods",
 			orchestrator.ErrNotFound, function)
 	}
 	var mainContainer string // the API server requires a name if the pod has several containers

@@ -177,8 +177,8 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		return false, err
 	case len(allowed) == 0:
 		return false, &orchestrator.JobsUnavailableError{
-			Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, " +
-				"or to the scaler's Role the rules " + jobPermissions,
+			Remedy: "the scaler has no permission to run jobs: add the component deploy/kubernetes/components/jobs to the " +
+				"overlay, or add these rules to the scaler's Role: " + jobPermissions,
 		}
 	}
 	ctx, abort := context.WithCancelCause(ctx)
@@ -339,7 +339,7 @@ func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
 	definition.Configuration, definition.ConfigWarnings = configurationFromCronJob(chosen)
 	if duplicateCount > 0 {
 		definition.ConfigWarnings = append(definition.ConfigWarnings, fmt.Sprintf(
-			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is",
+			"%d other CronJobs with this name in other namespaces are ignored: the one in %s is used",
 			duplicateCount, chosen.Namespace))
 	}
 	return definition, true
@@ -507,9 +507,9 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 	missingReason := ""
 	switch {
 	case isForbidden(err):
-		missingReason = "the scaler may not read its output: add to its Role " + outputPermission
+		missingReason = "the scaler has no permission to read its output: add to its Role " + outputPermission
 	case apierrors.IsNotFound(err):
-		missingReason = "its pod was gone before its output was read"
+		missingReason = "its pod was deleted before its output was read"
 	case err != nil:
 		missingReason = "its output could not be read: " + err.Error()
 	}
@@ -537,8 +537,8 @@ func (s *jobWatchSession) pollPodlessJobs(ctx context.Context) {
 		for _, r := range podless {
 			text, err := s.fetchPodCreateError(ctx, r)
 			if isForbidden(err) {
-				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], ` +
-					`resources: [events], verbs: [list]}`
+				text = `no pod was created, and the scaler has no permission to read why; add to its Role: {apiGroups: [""], ` +
+					"resources: [events], verbs: [list]}"
 			}
 			s.runMu.Lock()
 			if s.kubeJobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {

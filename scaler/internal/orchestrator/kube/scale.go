@@ -130,7 +130,7 @@ func (d *Driver) setReplicas(
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 	}
-	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile",
+	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times during the request",
 		function, orchestrator.ErrRefused, maxScaleAttempts)
 }
 

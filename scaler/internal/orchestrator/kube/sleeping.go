@@ -79,8 +79,8 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 		// zero, so the zero can no longer be attributed to SlimFaas.
 		delete(d.sleepRecords, o.uid)
 		if !function.IsFunction(o.annotations) {
-			const message = "It is no function any more, but stays at 0 replicas: it changed several times while no " +
-				"scaler watched, so its user may have scaled it to 0. Use kubectl scale to start it"
+			const message = "No longer a function, but left at 0 replicas: it changed several times while no scaler was " +
+				"watching, so it may have been scaled to 0 on purpose. Use kubectl scale to start it"
 			d.log.Warn("workload not restored", "workload", r.key(), "reason", message)
 			d.recordEvent(o, corev1.EventTypeWarning, reasonNotRestored, message)
 		}
@@ -116,7 +116,7 @@ func (d *Driver) restoreWorkloads(
 		d.cacheScaleResult(o, replicas, resourceVersion)
 		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
 		d.recordEvent(o, corev1.EventTypeNormal, reasonRestored,
-			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no function any more", replicas))
+			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
 	}
 	return postponed, err
 }

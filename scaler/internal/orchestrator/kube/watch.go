@@ -241,7 +241,7 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			},
 			watchedResource{
 				resourceClient:    resourceClient{client: d.client.core, resource: "services", namespace: ns},
-				impactIfForbidden: "functions are called on the ports that their pods name, and not on those of their Services",
+				impactIfForbidden: "functions are called on the ports that their pods declare, not on those of their Services",
 				exampleObject:     &corev1.Service{}, trim: trimService,
 				put: func(s *watchSession, o any) []workloadRef {
 					return s.workloadsSelectedBy(s.sessionCache.putService(o.(*corev1.Service)))
