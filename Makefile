@@ -1,4 +1,4 @@
-# The commands of every day. The others stand in the targets.mk of the folder they belong to, and all run from here.
+# Everyday targets. The others are in the targets.mk of their directory, and all are run from here.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -18,17 +18,17 @@ include deploy/release/targets.mk
 .PHONY: run build test test-long lint generate up down help help-all FORCE
 run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] STATE=dir
 	@exec bin/local $(foreach f,$(subst $(comma), ,$(MANIFEST)),-f $(f)) --state $(STATE)
-build: programs ## build bin/slimfaas, the command for people, and the programs that run
-test: unit integration-short ## test the packages, then real processes
-test-long: integration-long ## the tests on real processes which take long
-lint: linters ## formatters, vet, linters, and references of pages and comments that lead nowhere
-generate: protobuf docs ## generated code and pages
-up: compose-up ## the whole system in containers (docs/guides/docker.md): EDGES=3 for three edges, each on its own port
-down: compose-down ## end the containers and keep their data; COMPOSE_DOWN=-v removes the data, too
+build: programs ## build the slimfaas command and the server programs into bin/
+test: unit integration-short ## run the unit tests and the short integration tests
+test-long: integration-long ## run the long integration tests
+lint: linters ## run formatters, vet and linters, and check for broken references in docs and comments
+generate: protobuf docs ## regenerate code and reference pages
+up: compose-up ## run SlimFaas in containers (docs/guides/docker.md): EDGES=3 for three edges, each on its own port
+down: compose-down ## stop the containers and keep their data; COMPOSE_DOWN=-v also removes the data
 
 list_targets = awk -F':.*\#\# ' 'FNR == 1 && NR > 1 { print FILENAME } /^[a-z0-9-]+:.*\#\# / { printf "  %-17s %s\n", $$1, $$2 }'
 help: ## list these targets
 	@$(list_targets) Makefile
-help-all: ## list every target, by folder
+help-all: ## list all targets, by directory
 	@$(list_targets) $(MAKEFILE_LIST)
 FORCE:

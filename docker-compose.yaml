@@ -1,16 +1,17 @@
-# SlimFaas with nothing but Docker: `make up`, or `docker compose up -d`; then http://localhost:30021. docs/guides/docker.md explains it.
+# SlimFaas on Docker (docs/guides/docker.md): run `make up` or `docker compose up -d`, then open http://localhost:30021
 #
-# Any container on the network `slimfaas` with the label SlimFaas/Function: "true" is a function, in this project or in another one.
+# Any container on the network `slimfaas` with the label SlimFaas/Function: "true" is a function, whichever Compose
+# project it belongs to.
 
 x-ours: &ours
   restart: unless-stopped
-  # The images are built here and asked of no registry: somebody else's image of that name must not get the Docker socket.
+  # The images are built here and never pulled: another image of the same name must not get the Docker socket.
   pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   networks: [slimfaas]
-  stop_grace_period: 10s # as Docker has it anyway; Podman would kill at once
+  stop_grace_period: 10s # Docker's default; Podman would kill immediately
   logging: &logging {driver: json-file, options: {max-size: 10m, max-file: "3"}}
 
 x-queue: &queue
@@ -28,13 +29,14 @@ x-queue-environment: &queue-environment
   GOMEMLIMIT: 400MiB
 
 services:
-  # Makes the keys and certificates of the installation, one volume for each program, and ends. Every `up` renews what is old.
+  # Creates the installation's keys and certificates, in one volume per program, and exits. Each `up` renews
+  # certificates that are close to expiry.
   certs:
     image: ${SLIMFAAS_REGISTRY:-slimfaas}/scaler:${SLIMFAAS_TAG:-dev}
     build: {context: ., dockerfile: deploy/Dockerfile, target: scaler}
     pull_policy: never
     command: [certs, init, --dir, /secrets]
-    user: "0:0" # it gives each file to the user that reads it
+    user: "0:0" # root, to change each file's owner to the user that reads it
     read_only: true
     cap_drop: [ALL]
     cap_add: [CHOWN]
@@ -48,7 +50,7 @@ services:
       - secrets-scaler:/secrets/scaler
       - secrets-docker-driver:/secrets/docker-driver
 
-  # Three nodes: a call that was accepted is on the disks of two of them at least.
+  # Three queue nodes: an accepted async call is on the disks of at least two.
   queue-0:
     <<: *queue
     environment: {<<: *queue-environment, QUEUE_NAME: queue-0}
@@ -62,8 +64,8 @@ services:
     environment: {<<: *queue-environment, QUEUE_NAME: queue-2}
     volumes: ["queue-2:/data", "secrets-queue:/secrets:ro"]
 
-  # Starts, stops and clones containers. It alone has the Docker socket, which makes root of whoever opens it; it listens on nothing but a
-  # unix socket, in the volume that it shares with the scalers.
+  # Starts, stops and clones containers. Only this service has the Docker socket, which is equivalent to root access. It
+  # listens only on a Unix socket, in a volume that it shares with the scalers.
   docker-driver:
     <<: *ours
     image: ${SLIMFAAS_REGISTRY:-slimfaas}/scaler:${SLIMFAAS_TAG:-dev}
@@ -80,12 +82,12 @@ services:
       - docker-driver:/run/slimfaas
       - secrets-docker-driver:/secrets:ro
 
-  # Decide how many replicas there are. One leads, and both wake.
+  # The scalers set the replica counts. One is the leader, and both can wake functions.
   scaler:
     <<: *ours
     image: ${SLIMFAAS_REGISTRY:-slimfaas}/scaler:${SLIMFAAS_TAG:-dev}
     build: {context: ., dockerfile: deploy/Dockerfile, target: scaler}
-    depends_on: # `down` stops docker-driver after them: that is how it knows that the clones have to go, too
+    depends_on: # `down` stops docker-driver after the scalers, which tells it to remove the clones too
       certs: {condition: service_completed_successfully}
       docker-driver: {condition: service_started}
     deploy: {replicas: 2, resources: {limits: {memory: 256M}}}
@@ -98,7 +100,8 @@ services:
     healthcheck: {test: [CMD, /scaler, health], interval: 10s, timeout: 5s, retries: 3}
     volumes: ["docker-driver:/run/slimfaas:ro", "secrets-scaler:/secrets:ro"]
 
-  # What callers talk to. `make up EDGES=3` starts three, each on a port of its own; inside the network http://edge:5000 is all of them.
+  # The proxy that callers connect to. Inside the network, http://edge:5000 reaches all edges.
+  # `make up EDGES=3` starts three, each on its own port.
   edge:
     <<: *ours
     image: ${SLIMFAAS_REGISTRY:-slimfaas}/edge:${SLIMFAAS_TAG:-dev}
@@ -112,21 +115,22 @@ services:
       EDGE_SECRETS_DIR: /secrets
       EDGE_INTERNAL_ON_PUBLIC: "true"
       EDGE_OPERATOR_CIDRS: gateway # this machine, through the second port below
-      EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # as below
+      EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # must match ports below
       EDGE_DRAIN: 15s
-      Data__DefaultVisibility: Public # whoever reaches the first port may read and write /data (docs/guides/data.md)
+      Data__DefaultVisibility: Public # anyone who reaches the first port may read and write /data (docs/guides/data.md)
       GOMEMLIMIT: 400MiB
     ports:
-      # As many ports as there are edges: of more, the engine gives an edge another one at each restart.
+      # Publish exactly as many ports as there are edges. With more, Docker gives an edge a different port at each
+      # restart.
       - "${EDGE_PORTS:-30021}:5000"
       - "127.0.0.1:${EDGE_OPERATOR_PORTS:-30031}:5001"
-    tmpfs: ["/tmp:size=64m"] # answers of workers wait here for slow callers, and count as memory
+    tmpfs: ["/tmp:size=64m"] # buffers workers' responses for slow callers; counts as memory
     healthcheck: {test: [CMD, /edge, health], interval: 10s, timeout: 5s, retries: 3}
     volumes: ["secrets-edge:/secrets:ro"]
 
-  # --- Functions to try it with. Yours need the labels and the network, nothing else.
+  # --- Example functions. Your own need only the labels and the network.
 
-  # Public; goes to sleep ten seconds after the last call. It gets a replica for each four calls that are open at one time.
+  # Public. Sleeps 10s after the last call, and gets one replica per four concurrent calls.
   fibonacci1: &function
     image: ${SLIMFAAS_REGISTRY:-slimfaas}/demo-function:${SLIMFAAS_TAG:-dev}
     build: {context: ., dockerfile: deploy/Dockerfile, target: demo-function}
@@ -138,7 +142,7 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "10"
       SlimFaas/Scale: '{"ReplicaMax": 5, "Target": {"Concurrency": 4}}'
 
-  # Needs fibonacci1: waking it wakes both, fibonacci1 first.
+  # Depends on fibonacci1: a call wakes both, fibonacci1 first.
   fibonacci2:
     <<: *function
     labels:
@@ -146,7 +150,7 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "10"
       SlimFaas/DependsOn: fibonacci1
 
-  # Two replicas that hear the event fibo-public; the second is a clone of this container.
+  # Two replicas that subscribe to the event fibo-public. The second is a clone of this container.
   fibonacci3:
     <<: *function
     labels:
@@ -155,7 +159,7 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/SubscribeEvents: Public:fibo-public
 
-  # Private: 404 from outside.
+  # Private: external callers get 404.
   fibonacci4:
     <<: *function
     labels:

@@ -9,7 +9,7 @@ package_local := ./deploy/local
 package_allinone := ./deploy/local/allinone
 package_demo-function := ./deploy/local/demo-function
 
-# PLATFORM=linux/arm64 builds for another machine, into a folder of its own. Images are always of Linux.
+# PLATFORM=linux/arm64 cross-compiles into a separate directory. Images are always for Linux.
 PLATFORM ?= $(if $(filter-out Linux,$(shell uname -s)),linux/$(shell go env GOARCH))
 target := $(if $(PLATFORM),bin/$(subst /,-,$(PLATFORM)),.)
 target_env := $(if $(PLATFORM),GOOS=$(word 1,$(subst /, ,$(PLATFORM))) GOARCH=$(word 2,$(subst /, ,$(PLATFORM))))
@@ -28,9 +28,9 @@ export SLIMFAAS_TAG ?= dev
 image = $(SLIMFAAS_REGISTRY)/$(1):$(SLIMFAAS_TAG)
 image_files = $(if $(filter slimfaas,$(1)),bin/allinone bin/edge bin/queue bin/scaler bin/links,bin/$(1))
 docker_build = $(if $(PLATFORM),DOCKER_BUILDKIT=1) docker build -q $(if $(PLATFORM),--platform $(PLATFORM))
-images: build ## images FROM scratch, with docker: SLIMFAAS_REGISTRY=slimfaas SLIMFAAS_TAG=dev PLATFORM=linux/arm64
+images: build ## build the container images with docker: SLIMFAAS_REGISTRY=slimfaas SLIMFAAS_TAG=dev PLATFORM=linux/arm64
 	@$(MAKE) --no-print-directory images-of-bin
-images-of-bin: # the same from the programs in bin/
+images-of-bin: # build the images from the programs already in bin/
 	@mkdir -p $(target)/bin/links && ln -sfn /allinone $(target)/bin/links/wget
 	@$(foreach p,$(or $(ONLY),edge queue scaler slimfaas demo-function),echo "image $(call image,$(p))" && \
 	  tar -c --exclude=.keep LICENSE deploy/Dockerfile deploy/images -C $(target) $(call image_files,$(p)) | \

@@ -1,4 +1,4 @@
-# The demo of `make run`. Upstream's format: an existing slimfaas.local.yaml runs as well.
+# The demo that `make run` starts. The format is compatible with slimfaas.local.yaml of SlimFaas for .NET.
 schemaVersion: 1
 name: slimfaas-demo
 
@@ -6,7 +6,7 @@ cluster:
   nodes: 3     # queue nodes: 1, 3 or 5
   edges: 1     # edge n listens on entrypointPort + n
   scalers: 1
-  entrypointPort: 30021   # the live page is ten above, unless pagePort names a port
+  entrypointPort: 30021   # the dashboard is on this port + 10, unless pagePort is set
   # tls: true  # mutual TLS between the programs; or SLIMFAAS_LOCAL_TLS=true
 
 processPorts:
@@ -18,7 +18,7 @@ state:
   directory: ../../.slimfaas/local
 
 functions:
-  # Public; goes to sleep ten seconds after the last call. It gets a replica for each four calls that are open at one time.
+  # Public. Sleeps 10s after the last call, and gets one replica per four concurrent calls.
   fibonacci1:
     command: [./bin/demo-function]
     workingDirectory: ../..
@@ -31,7 +31,7 @@ functions:
       SlimFaas/NumberParallelRequestPerPod: "10"
       SlimFaas/Scale: '{"ReplicaMax": 5, "Target": {"Concurrency": 4}}'
 
-  # Needs fibonacci1: waking it wakes both, fibonacci1 first.
+  # Depends on fibonacci1: a call wakes both, fibonacci1 first.
   fibonacci2:
     command: [./bin/demo-function]
     workingDirectory: ../..
@@ -42,7 +42,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "10"
       SlimFaas/DependsOn: "fibonacci1"
 
-  # Two replicas that hear the event fibo-public; one path of it is for internal callers only.
+  # Two replicas that subscribe to the event fibo-public. One path is for internal callers only.
   fibonacci3:
     command: [./bin/demo-function]
     workingDirectory: ../..
@@ -54,7 +54,7 @@ functions:
       SlimFaas/SubscribeEvents: "Public:fibo-public,Private:fibo-private"
       SlimFaas/PathsStartWithVisibility: "Private:/hello/private"
 
-  # Private: 404 from outside. It hears the same event, which anybody may publish.
+  # Private: external callers get 404. It subscribes to the same event, which anyone may publish.
   fibonacci4:
     command: [./bin/demo-function]
     workingDirectory: ../..
@@ -66,7 +66,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/SubscribeEvents: "Public:fibo-public"
 
-  # Takes three seconds to start: its first call waits, and is answered.
+  # Takes 3s to start, so its first call waits for the cold start.
   slow-start:
     command: [./bin/demo-function]
     workingDirectory: ../..

@@ -1,14 +1,14 @@
-# SlimFaas behind the Gateway API in Kubernetes, here with Traefik (v3). docs/operations/reverse-proxy.md says why each line is
-# there. It belongs into the namespace of SlimFaas: kubectl -n slimfaas-demo apply -f gateway.yaml
+# SlimFaas behind the Kubernetes Gateway API, with Traefik v3. docs/operations/reverse-proxy.md explains each line.
+# Apply it in the namespace of SlimFaas: kubectl -n slimfaas-demo apply -f gateway.yaml
 # Traefik needs these arguments (additionalArguments in the values of its chart), where web is the entry point whose port
 # is below:
 #   --providers.kubernetesgateway=true
 #   --entrypoints.web.http.sanitizepath=false
 #   --entrypoints.web.transport.respondingtimeouts.readtimeout=0
-# The edge believes Traefik by the exact addresses that it calls from: EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32
-# A new pod has another address, so give Traefik fixed ones: run it on the network of nodes of its own (hostNetwork,
-# with a taint that keeps functions away), and name these nodes. Until the edge believes it, every caller is Traefik,
-# and a stranger. Never name the network of pods: every function in it could then pretend to be any caller.
+# Make the edge trust Traefik's exact addresses: EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32
+# Pod addresses change, so give Traefik fixed ones: run it with hostNetwork on dedicated nodes, with a taint that keeps
+# functions away, and list those nodes. Until the edge trusts Traefik, it treats all requests as coming from one
+# external caller. Never list the pod network: any function could then impersonate any caller.
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata:
@@ -18,7 +18,7 @@ spec:
   listeners:
     - name: http
       protocol: HTTP
-      port: 8000 # of Traefik's entry point; its Service shows it as 80
+      port: 8000 # Traefik's entry point; its Service exposes it as 80
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
@@ -33,8 +33,8 @@ spec:
         - name: slimfaas
           port: 5000
       filters:
-        # Traefik writes X-Forwarded-For, -Host, -Port, -Proto, -Server and X-Real-IP itself. What is left of the kind
-        # would be the caller's own word, and applications believe it.
+        # Traefik sets X-Forwarded-For, -Host, -Port, -Proto, -Server and X-Real-IP itself. Remove the other forwarding
+        # headers, because callers could forge them and applications trust them.
         - type: RequestHeaderModifier
           requestHeaderModifier:
             remove:

@@ -1,13 +1,12 @@
-# SlimFaas behind ingress-nginx in Kubernetes, for who still has it: it is retired, and gets no fixes any more.
-# gateway.yaml is for new clusters. docs/operations/reverse-proxy.md says why each line is there. It belongs into the namespace of
-# SlimFaas: kubectl -n slimfaas-demo apply -f ingress-nginx.yaml
-# The edge believes the controller by the exact addresses that it calls from:
+# SlimFaas behind ingress-nginx, for clusters that still run it. It is retired and no longer gets fixes, so use
+# gateway.yaml for new clusters. docs/operations/reverse-proxy.md explains each line.
+# Apply it in the namespace of SlimFaas: kubectl -n slimfaas-demo apply -f ingress-nginx.yaml
+# Make the edge trust the controller's exact addresses:
 # EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32
 #   kubectl -n ingress-nginx get pods -l app.kubernetes.io/component=controller -o jsonpath='{.items[*].status.podIP}'
-# A new pod of the controller has another address, so give the controller fixed ones: run it on the network of nodes of
-# its own (hostNetwork, with a taint that keeps functions away), and name these nodes. Until the edge believes it, every
-# caller is the controller, and a stranger. Never name the network of pods: every function in it could then pretend to
-# be any caller.
+# Pod addresses change, so give the controller fixed ones: run it with hostNetwork on dedicated nodes, with a taint that
+# keeps functions away, and list those nodes. Until the edge trusts the controller, it treats all requests as coming
+# from one external caller. Never list the pod network: any function could then impersonate any caller.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
@@ -18,7 +17,7 @@ metadata:
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-read-timeout: "3600"
     nginx.ingress.kubernetes.io/proxy-send-timeout: "3600"
-    # The edge answers 502, 503 and 504 itself, and has repeated what may be repeated.
+    # The edge returns 502, 503 and 504 itself, after retrying what is safe to retry.
     nginx.ingress.kubernetes.io/proxy-next-upstream: "error"
 spec:
   ingressClassName: nginx
@@ -34,9 +33,9 @@ spec:
                 port:
                   name: http
 ---
-# ingress-nginx writes X-Forwarded-For, -Host, -Port, -Proto, -Scheme and X-Real-IP itself. What is left of the kind
-# would be the caller's own word, and applications believe it. These lines clear it, for all that is behind this
-# ingress-nginx, once its own ConfigMap names them:
+# ingress-nginx sets X-Forwarded-For, -Host, -Port, -Proto, -Scheme and X-Real-IP itself. Callers could forge the other
+# forwarding headers, and applications trust them. This ConfigMap removes them for everything behind the controller,
+# once the controller's own ConfigMap refers to it:
 #   kubectl -n ingress-nginx patch configmap ingress-nginx-controller --type merge \
 #     -p '{"data":{"proxy-set-headers":"slimfaas-demo/no-forged-headers"}}'
 apiVersion: v1

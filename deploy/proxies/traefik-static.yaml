@@ -1,15 +1,15 @@
-# What Traefik's own (static) configuration needs for SlimFaas, whose routes are in traefik.yaml.
-# No forwardedHeaders.trustedIPs belongs here, unless another proxy of yours is in front of Traefik: name only that one.
+# Traefik's static configuration for SlimFaas. The routes are in traefik.yaml.
+# Set forwardedHeaders.trustedIPs only if another proxy is in front of Traefik, and list only that proxy.
 entryPoints:
   web:
     address: ":80"
     http:
-      # Functions see the paths that callers send. The edge judges // and .. itself. Where other routers of this entry
-      # point have rules by path, give SlimFaas an entry point of its own.
+      # Pass paths on unchanged; the edge checks // and .. itself. If other routers on this entry point have path rules,
+      # give SlimFaas a separate entry point.
       sanitizePath: false
     transport:
       respondingTimeouts:
-        # By default an upload that takes longer than 60 s breaks off.
+        # By default, Traefik aborts an upload that takes longer than 60s.
         readTimeout: 0
 providers:
   file:

@@ -1,7 +1,6 @@
-# SlimFaas behind Traefik (v3): the routes, as a file for its file provider. Traefik's own configuration needs some
-# lines, too: they are in traefik-static.yaml. docs/operations/reverse-proxy.md says why each line is there.
-# The edge: EDGE_TRUSTED_PROXIES=127.0.0.1/32 (the address Traefik calls it from; never a network in which functions
-# run).
+# SlimFaas behind Traefik v3: the routes, for its file provider. The static configuration that it also needs is in
+# traefik-static.yaml. docs/operations/reverse-proxy.md explains each line.
+# On the edge, set EDGE_TRUSTED_PROXIES=127.0.0.1/32 (Traefik's address; never a network in which functions run).
 http:
   routers:
     slimfaas:
@@ -11,8 +10,8 @@ http:
   middlewares:
     slimfaas-headers:
       headers:
-        # Traefik writes X-Forwarded-For, -Host, -Port, -Proto, -Server and X-Real-IP itself. What is left of the kind
-        # would be the caller's own word, and applications believe it.
+        # Traefik sets X-Forwarded-For, -Host, -Port, -Proto, -Server and X-Real-IP itself. Remove the other forwarding
+        # headers, because callers could forge them and applications trust them.
         customRequestHeaders:
           Forwarded: ""
           X-Forwarded-Access-Token: ""

@@ -62,19 +62,19 @@ var (
 func releaseComposeFile(text, version, imageRepo string, tagAndDigestByImage map[string]string) (string, error) {
 	_, text, _ = strings.Cut(text, "\n") // drop the title, which mentions `make up`
 	text = localBuildLines.ReplaceAllString(text, "")
-	text = strings.ReplaceAll(text, "`make up EDGES=3` starts three, each on a port of its own; inside", "Inside")
+	text = strings.ReplaceAll(text, "  # `make up EDGES=3` starts three, each on its own port.\n", "")
 	var errs error
 	text = imageRefPattern.ReplaceAllStringFunc(text, func(imageRef string) string {
 		image := imageRefPattern.FindStringSubmatch(imageRef)[1]
 		if tagAndDigestByImage[image] == "" {
-			errs = errors.Join(errs, fmt.Errorf("docker-compose.yaml names %s, which is no image of the release", image))
+			errs = errors.Join(errs, fmt.Errorf("docker-compose.yaml refers to %s, which is not an image of the release", image))
 		}
 		return "${SLIMFAAS_REGISTRY:-" + imageRepo + "}/" + image + ":" + tagAndDigestByImage[image]
 	})
 	if errs == nil && (strings.Contains(text, "make up") || strings.Contains(text, "SLIMFAAS_TAG")) {
 		errs = errors.New("docker-compose.yaml has checkout-only lines that releaseComposeFile does not handle")
 	}
-	title := "# SlimFaas " + version + " with nothing but Docker: `docker compose up -d`, then http://localhost:30021"
+	title := "# SlimFaas " + version + " on Docker: run `docker compose up -d`, then open http://localhost:30021"
 	return title + "\n" + text, errs
 }
 

@@ -2,14 +2,14 @@
 .PHONY: release publish-images publish-modules publish-files
 # Where images are published. A fork sets its own; nothing else in a release names a registry.
 IMAGES ?= ghcr.io/slimfaas
-release: bin/tools/release ## dist/ from a clean clone, for publishing: VERSION=v0.1.0 IMAGES=ghcr.io/slimfaas
+release: bin/tools/release ## build a release into dist/ from a clean clone: VERSION=v0.1.0 IMAGES=ghcr.io/slimfaas
 	@bin/tools/release make -root . -version "$(VERSION)" -images "$(IMAGES)"
-publish-images: bin/tools/release ## the images of dist/ go to IMAGES, as the user of `docker login`: VERSION=v0.1.0
+publish-images: bin/tools/release ## push the images in dist/ to IMAGES, using the credentials of `docker login`: VERSION=v0.1.0
 	@bin/tools/release push -root . -version "$(VERSION)" -images "$(IMAGES)"
 publish-modules: ## tag each module for the release VERSION and push the tags, for `go install …@VERSION`
 	@tags=$$(.tools/modules.sh tag "$(VERSION)") && git push --atomic origin $$tags
 # A version with a hyphen, such as v0.1.0-rc.1, never becomes the latest.
-publish-files: # the files of dist/ become a release on GitHub, with gh
+publish-files: # create a GitHub release from the files in dist/, with gh
 	@gh release create "$(VERSION)" --verify-tag --title "$(VERSION)" --notes-file dist/notes.txt \
 	  $(if $(findstring -,$(VERSION)),--prerelease) $(filter-out dist/notes.txt,$(wildcard dist/*))
 bin/tools/release: FORCE
@@ -21,14 +21,14 @@ TESTED := v0.0.0-test
 KUBE_REGISTRY := 10.244.0.1:5050
 tested-release: bin/tools/release
 	@bin/tools/release make -root . -out bin/dist -version $(TESTED) -images ghcr.io/slimfaas $(if $(HERE),-here)
-# HERE=1 makes the packages for this kind of machine alone. Only the test of two equal releases needs more.
-e2e-install: build tested-release ## packages on empty machines (root), first examples of frameworks: RUN=regexp
+# HERE=1 builds packages only for this machine's platform. Only the reproducibility test needs the others.
+e2e-install: build tested-release ## test the packages on clean machines (needs root), and frameworks' starter projects: RUN=regexp
 	@cd deploy/release && GOWORK=off go test .
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_DIST=$(CURDIR)/bin/dist \
 	  go test -trimpath -tags timing -count=1 -timeout 30m -run '$(or $(RUN),.)' -v ./install | $(results)
 e2e-release: export SLIMFAAS_DIST := $(CURDIR)/bin/dist
 e2e-release: export VERSION := $(TESTED)
-e2e-release: kube-packages tested-release ## a release's compose file, objects and chart, really installed (root)
+e2e-release: kube-packages tested-release ## install and test a release's Compose file, manifests and chart (needs root)
 	@cd deploy/release && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/release.test .
 	@cd integration/kube/helm && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/kube-helm.test .
 	@cd deploy/release && COMPOSE="$(COMPOSE)" \

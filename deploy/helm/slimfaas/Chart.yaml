@@ -1,6 +1,6 @@
 apiVersion: v2
 name: slimfaas
-description: Functions that sleep when nobody calls them. The same objects as deploy/kubernetes.
+description: Scale HTTP services to zero and wake them on demand. Installs the same objects as deploy/kubernetes.
 type: application
 version: 0.1.0
 appVersion: dev

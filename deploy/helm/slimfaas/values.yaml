@@ -1,8 +1,8 @@
-# Where the images are: <registry>/edge, queue, scaler.
+# Registry of the images <registry>/edge, <registry>/queue and <registry>/scaler.
 registry: slimfaas
-# Tag of the images; empty: the chart's appVersion.
+# Image tag. If empty, the chart's appVersion.
 tag: ""
-# Secrets of this namespace for a private registry: [{name: my-registry}]
+# Pull Secrets for a private registry, in the release's namespace: [{name: my-registry}]
 imagePullSecrets: []
 
 # The namespaces whose workloads can be functions: [shop, blog], or ["*"] for all. Empty: the release's namespace.
@@ -23,18 +23,19 @@ podLabels: {}
 
 edge:
   replicas: 2
-  # true: an autoscaler of your own sets the number of edges.
+  # Set to true if your own autoscaler sets the number of edges.
   autoscaled: false
-  # A HorizontalPodAutoscaler for the edges. By default it aims at 700m of CPU per edge.
+  # A HorizontalPodAutoscaler for the edges. The default target is 700m of CPU per edge.
   autoscaling:
     enabled: false
     minReplicas: 2
     maxReplicas: 20
-    # A percentage of the CPU request to aim at instead; 0: none.
+    # Target as a percentage of the CPU request instead. 0 disables it.
     targetCPUUtilizationPercentage: 0
     # Metrics in the format of autoscaling/v2, which replace the CPU target.
     metrics: []
-  # Key files (docs/operations/security.md) from Secrets of this namespace. key is the file's name in the Secret.
+  # API key files (docs/operations/security.md) from Secrets in the release's namespace. key is the file's name in the
+  # Secret.
   # Jobs cannot mount a Secret whose name starts with "slimfaas-".
   apiKeys:
     existingSecret: ""
@@ -67,7 +68,8 @@ edge:
 queue:
   # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in docs/operations/kubernetes.md.
   replicas: 3
-  # true: a node with an empty volume waits for `queue add` instead of founding a cluster. Not for a first installation.
+  # If true, a node with an empty volume waits for `queue add` instead of bootstrapping a cluster. Leave it false for a
+  # first installation.
   join: false
   # Kubernetes does not allow changing the size or the class after the installation. Empty: the default class; "-": no class.
   storage: 10Gi
@@ -108,18 +110,19 @@ scaler:
   podAnnotations: {}
   podLabels: {}
 
-# true: the scaler may run jobs (docs/guides/jobs.md) in the watched namespaces, within what an admission policy allows.
+# Allow the scaler to run jobs (docs/guides/jobs.md) in the watched namespaces, within the limits of an admission
+# policy.
 jobs: false
 
-# true: the scaler may say which pods of a Deployment go first, so that Kubernetes stops none with calls.
+# Allow the scaler to set pod deletion costs, so that a scale-down never deletes a pod with calls in flight.
 # It has no effect before Kubernetes 1.30.
 deletionCost: true
 
 # An admission policy that limits where the scaler may scale. It needs Kubernetes 1.30.
 scalePolicy:
-  # With watchNamespaces ["*"]: not in kube-system, kube-public and kube-node-lease.
+  # With watchNamespaces ["*"], it excludes kube-system, kube-public and kube-node-lease.
   enabled: true
-  # true: only in namespaces with the label slimfaas.io/functions=true.
+  # If true, the scaler may scale only in namespaces with the label slimfaas.io/functions=true.
   labelledNamespaces: false
 
 # `helm uninstall` first wakes every function that is not paused, because nothing wakes them afterwards.
@@ -136,15 +139,16 @@ service:
   externalTrafficPolicy: Local
   loadBalancerSourceRanges: []
 
-# A fixed NodePort for port 5000, in a Service of its own; 0: none.
+# A fixed NodePort for port 5000, in a separate Service. 0 disables it.
 nodePort: 0
 
-# An Ingress for the edges. docs/operations/reverse-proxy.md has the annotations that your controller needs, and says whom the edges must trust.
+# An Ingress for the edges. See docs/operations/reverse-proxy.md for the annotations that your controller needs, and for
+# the proxies that the edges must trust.
 ingress:
   enabled: false
   className: ""
   annotations: {}
-  # Names that lead to SlimFaas: [functions.example.com]; none: every name.
+  # Host names to route to SlimFaas: [functions.example.com]. If empty, all host names.
   hosts: []
   # [{secretName: functions-tls, hosts: [functions.example.com]}]
   tls: []
@@ -156,6 +160,6 @@ podMonitor:
   # The labels by which your Prometheus selects PodMonitors: {release: kube-prometheus-stack}
   labels: {}
 
-# true: cert-manager issues the certificates of the internal links.
+# If true, cert-manager issues the certificates for internal connections.
 certManager:
   enabled: false

@@ -1,5 +1,5 @@
-# The secrets of the installation: made once by a Job, whose name carries the version (an overlay replaces "dev"), renewed by a CronJob.
-# Only these two may touch Secrets, and only those three by name.
+# The installation's secrets. A Job creates them once; its name includes the version (an overlay replaces "dev"). A
+# CronJob renews the certificates. Only these two may access Secrets, and only the three named below.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: slimfaas-certs}

@@ -1,4 +1,5 @@
-# Edges have no state: as many as traffic needs. The Service and the label app are those of upstream's manifests.
+# Edges are stateless: run as many as the traffic needs. The Service and the label app match the manifests of SlimFaas
+# for .NET.
 apiVersion: v1
 kind: Service
 metadata: {name: slimfaas}
@@ -59,7 +60,7 @@ spec:
             - {name: EDGE_BUS_URLS, value: "tls://slimfaas-queue-0.slimfaas-queue:4222,tls://slimfaas-queue-1.slimfaas-queue:4222,tls://slimfaas-queue-2.slimfaas-queue:4222"}
             - {name: EDGE_SECRETS_DIR, value: /secrets}
             - {name: EDGE_SCALE_MAX, value: "1000"}
-            # Names, load and reasons of functions are on the port "admin".
+            # The port "admin" exposes the functions' names, load and scaling reasons.
             - {name: EDGE_PUBLIC_METRICS, value: "false"}
             - {name: EDGE_DRAIN_DELAY, value: 5s}
             # Longer than the default HttpTimeout of 120 s.

@@ -1,4 +1,4 @@
-# What every installation has. Overlays add the namespace, the images and the sizes.
+# The objects common to all installations. Overlays add the namespace, the images and the sizes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

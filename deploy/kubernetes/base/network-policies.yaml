@@ -1,4 +1,5 @@
-# Who may reach whom. Certificates and tokens check the same again; where the network plugin ignores policies they are all there is.
+# Which pods may connect to which. Certificates and tokens enforce the same rules, and are the only protection if the
+# network plugin ignores NetworkPolicies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: slimfaas-queue}

@@ -1,10 +1,11 @@
-# Three nodes of the queue. Their number is that of Raft members: changing replicas adds and removes nobody (docs/operations/queue.md).
+# Three queue nodes, which are the Raft members. Changing replicas does not add or remove members
+# (docs/operations/queue.md).
 apiVersion: v1
 kind: Service
 metadata: {name: slimfaas-queue}
 spec:
   clusterIP: None
-  # Nodes find each other before they are ready, and become so by that.
+  # Nodes must find each other in order to become ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: queue}
   ports:

@@ -1,10 +1,10 @@
-# Two scalers: one leads by the Lease slimfaas-scaler, both wake.
+# Two scalers. The holder of the Lease slimfaas-scaler is the leader, and both can wake functions.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: slimfaas-scaler}
 automountServiceAccountToken: false
 ---
-# What the scaler may do with functions: look at them, and change their number. Nothing else, and no Secret.
+# The scaler may read workloads and change their replica counts. It has no access to Secrets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: slimfaas-scaler}
@@ -22,7 +22,7 @@ metadata: {name: slimfaas-scaler}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-scaler}
 subjects: [{kind: ServiceAccount, name: slimfaas-scaler}]
 ---
-# In its own namespace: its Lease, and its neighbours' pods.
+# In its own namespace, the scaler needs its Lease and the other SlimFaas pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: slimfaas-scaler-own}
@@ -87,7 +87,7 @@ spec:
             - {name: SCALER_QUEUE_API, value: "https://slimfaas-queue-0.slimfaas-queue:3263,https://slimfaas-queue-1.slimfaas-queue:3263,https://slimfaas-queue-2.slimfaas-queue:3263"}
             - {name: SCALER_BUS_URLS, value: "tls://slimfaas-queue-0.slimfaas-queue:4222,tls://slimfaas-queue-1.slimfaas-queue:4222,tls://slimfaas-queue-2.slimfaas-queue:4222"}
             - {name: SCALER_SECRETS_DIR, value: /secrets}
-            # A connection to the API server that is dead is noticed after 8 s instead of 45.
+            # Detect a dead connection to the API server after 8s instead of 45s.
             - {name: HTTP2_READ_IDLE_TIMEOUT_SECONDS, value: "5"}
             - {name: HTTP2_PING_TIMEOUT_SECONDS, value: "3"}
             - {name: GOMEMLIMIT, value: 200MiB}
@@ -98,7 +98,7 @@ spec:
           readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-          # The request is its share of a busy node, and a wake waits for it.
+          # The CPU request is the scaler's share of a busy node, and so affects cold start times.
           resources: {requests: {cpu: 100m, memory: 48Mi}, limits: {memory: 256Mi}}
           volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
       volumes:

@@ -1,12 +1,13 @@
-# Functions to try an installation with, of our demo image: kubectl apply -f deploy/kubernetes/examples/functions.yaml
-# replicas are left out, as docs/operations/kubernetes.md advises: new ones are awake, and sleep after their time.
+# Example functions that use the demo image: kubectl apply -f deploy/kubernetes/examples/functions.yaml
+# replicas is omitted, as docs/operations/kubernetes.md advises. A new function starts awake, and sleeps after its idle
+# timeout.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: hello
   namespace: slimfaas-demo
   annotations: # here and not on the pod template, so that a change restarts no pod
-    SlimFaas/Scale: '{"ReplicaMax": 5, "Target": {"Concurrency": 4}}' # a pod for each four calls that are open at one time
+    SlimFaas/Scale: '{"ReplicaMax": 5, "Target": {"Concurrency": 4}}' # one pod per four concurrent calls
 spec:
   selector: {matchLabels: {app: hello}}
   template:
@@ -24,7 +25,7 @@ spec:
           ports: [{containerPort: 8080}]
           readinessProbe: {httpGet: {path: /health, port: 8080}}
 ---
-# Private: 404 from outside.
+# Private: external callers get 404.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: secret, namespace: slimfaas-demo}
@@ -42,7 +43,7 @@ spec:
           ports: [{containerPort: 8080}]
           readinessProbe: {httpGet: {path: /health, port: 8080}}
 ---
-# Three that hear the event "news", in every replica.
+# Three replicas, each of which receives the event "news".
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: reader-a, namespace: slimfaas-demo}

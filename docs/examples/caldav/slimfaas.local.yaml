@@ -1,4 +1,4 @@
-# Calendars and address books with Radicale. docs/guides/applications.md says why each line is here.
+# Calendars and address books with Radicale. docs/guides/applications.md explains each line.
 #   apt-get install radicale gunicorn    (or: pip install radicale gunicorn)
 #   make run MANIFEST=docs/examples/caldav/slimfaas.local.yaml STATE=.slimfaas/caldav
 #   then open http://calendar.localhost:30021 or http://localhost:30021/function/calendars/
@@ -6,7 +6,7 @@ schemaVersion: 1
 name: caldav
 
 functions:
-  # Under a name of its own.
+  # Served on its own host name.
   calendar:
     command: [radicale, --config, radicale.conf, "--hosts=127.0.0.1:{port}"]
     health: {path: /.web/}
@@ -16,7 +16,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: calendar.localhost
 
-  # Under a path of the site. The addresses in CalDAV's answers start with SCRIPT_NAME, so the paths that come must, too.
+  # Served under a path prefix. URLs in CalDAV responses start with SCRIPT_NAME, so request paths must too.
   calendars:
     command: [gunicorn, --bind, "127.0.0.1:{port}", --threads, "4", radicale]
     environment: {RADICALE_CONFIG: radicale.conf, SCRIPT_NAME: /function/calendars}

@@ -1,4 +1,4 @@
-# Java web applications in Tomcat: each .war or folder in webapps is one. SlimFaas runs already (docs/guides/docker.md).
+# Java web applications in Tomcat: each .war or directory in webapps is one. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://tomcat.localhost:30021/NAME/
 services:
   tomcat:

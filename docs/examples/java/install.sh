@@ -1,6 +1,6 @@
 #!/bin/sh
-# Tomcat's folders, and its examples in them. Debian: apt-get install tomcat10 tomcat10-examples
-# Elsewhere: unpack Tomcat and name its folder: CATALINA_HOME=~/Downloads/apache-tomcat-10.1.34 ./install.sh
+# Sets up Tomcat's directories with its example applications. Debian: apt-get install tomcat10 tomcat10-examples
+# Elsewhere, unpack Tomcat and pass its directory: CATALINA_HOME=~/Downloads/apache-tomcat-10.1.34 ./install.sh
 set -eu
 cd "$(dirname "$0")"
 home=${CATALINA_HOME:-/usr/share/tomcat10}

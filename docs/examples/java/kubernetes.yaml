@@ -1,4 +1,5 @@
-# An image of yours, FROM tomcat:10.1 with your .war in /usr/local/tomcat/webapps: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Build an image FROM tomcat:10.1 with your .war in /usr/local/tomcat/webapps, then:
+# kubectl -n slimfaas-demo apply -f kubernetes.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: tomcat}
@@ -16,4 +17,4 @@ spec:
         - name: tomcat
           image: your/webapp:1
           ports: [{containerPort: 8080}]
-          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1} # it opens when the applications are there
+          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1} # the port opens once the applications are deployed

@@ -1,4 +1,4 @@
-# Java web applications in Tomcat: each .war or folder in webapps is one.
+# Java web applications in Tomcat: each .war or directory in webapps is one.
 #   apt-get install tomcat10 tomcat10-examples
 #   docs/examples/java/install.sh
 #   make run MANIFEST=docs/examples/java/slimfaas.local.yaml STATE=.slimfaas/java
@@ -8,9 +8,9 @@ name: java
 
 functions:
   tomcat:
-    command: [/usr/share/tomcat10/bin/catalina.sh, run] # elsewhere that of the Tomcat you unpacked
+    command: [/usr/share/tomcat10/bin/catalina.sh, run] # adjust the path if you unpacked Tomcat yourself
     environment: {CATALINA_BASE: ., CATALINA_OPTS: "-Dport={port}"}
-    health: {tcp: true} # Tomcat opens its port when its applications are there
+    health: {tcp: true} # Tomcat opens its port once its applications are deployed
     shutdown: {timeoutSeconds: 30}
     annotations:
       SlimFaas/Function: "true"

@@ -1,4 +1,4 @@
-# An MCP server in containers, two replicas of it. SlimFaas runs already (docs/guides/docker.md).
+# An MCP server in containers, with two replicas. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then MCP clients find it at http://mcp.localhost:30021/mcp
 services:
   mcp:

@@ -13,7 +13,7 @@ spec:
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
         SlimFaas/SessionAffinity: header:Mcp-Session-Id
-        SlimFaas/NoWakePaths: GET:/mcp # a client that only listens
+        SlimFaas/NoWakePaths: GET:/mcp # a client that only listens for events does not wake it
     spec:
       containers:
         - name: mcp

@@ -1,4 +1,4 @@
-# An MCP server, two replicas of it. Each client stays with the replica that knows its session.
+# An MCP server with two replicas. Session affinity keeps each client on the replica that has its session.
 #   (cd docs/examples/mcp && npm install)
 #   make run MANIFEST=docs/examples/mcp/slimfaas.local.yaml STATE=.slimfaas/mcp
 #   then MCP clients find it at http://mcp.localhost:30021/mcp
@@ -8,7 +8,7 @@ name: mcp
 functions:
   mcp:
     command: [node, node_modules/@modelcontextprotocol/server-everything/dist/index.js, streamableHttp] # listens on PORT
-    health: {tcp: true} # no path of it answers 200 without a session
+    health: {tcp: true} # no path returns 200 without a session
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
@@ -16,4 +16,4 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
       SlimFaas/SessionAffinity: header:Mcp-Session-Id
-      SlimFaas/NoWakePaths: GET:/mcp # a client that only listens
+      SlimFaas/NoWakePaths: GET:/mcp # a client that only listens for events does not wake it

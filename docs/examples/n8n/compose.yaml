@@ -1,4 +1,4 @@
-# n8n and its PostgreSQL in containers. SlimFaas runs already (docs/guides/docker.md).
+# n8n and its PostgreSQL in containers. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://n8n.localhost:30021
 services:
   postgres:

@@ -71,7 +71,8 @@ spec:
             - {name: DB_POSTGRESDB_DATABASE, value: n8n}
             - {name: DB_POSTGRESDB_PASSWORD, valueFrom: {secretKeyRef: {name: n8n-db, key: password}}}
           ports: [{containerPort: 5678}]
-          # It says "ok" seconds before its webhooks are there. Its sign-in page comes after them.
+          # n8n's health endpoint passes seconds before its webhooks work. The sign-in page is available only after
+          # them.
           readinessProbe:
             exec: {command: [sh, -c, "wget -qO- --header 'Accept: text/html' http://127.0.0.1:5678/signin | grep -q n8n.io"]}
             periodSeconds: 1

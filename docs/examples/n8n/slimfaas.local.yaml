@@ -31,7 +31,7 @@ functions:
       DB_POSTGRESDB_PORT: "36391"
       DB_POSTGRESDB_DATABASE: postgres
       DB_POSTGRESDB_USER: n8n
-    # It says "ok" seconds before its webhooks are there. Its sign-in page comes after them.
+    # n8n's health endpoint passes seconds before its webhooks work. The sign-in page is available only after them.
     health: {path: /signin, headers: {Accept: text/html}, contains: n8n.io}
     shutdown: {timeoutSeconds: 35}
     annotations:

@@ -1,4 +1,4 @@
-# Node-RED in a container. SlimFaas runs already (docs/guides/docker.md).
+# Node-RED in a container. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://nodered.localhost:30021
 services:
   nodered:
@@ -6,7 +6,7 @@ services:
     volumes: ["flows:/data"]
     labels:
       SlimFaas/Function: "true"
-      SlimFaas/Health: '{"path": "/", "successThreshold": 3}' # its flows start a moment after its page is there
+      SlimFaas/Health: '{"path": "/", "successThreshold": 3}' # flows start shortly after the editor is served
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: nodered.localhost
       SlimFaas/WaitingPage: "true"

@@ -25,6 +25,6 @@ spec:
         - name: nodered
           image: nodered/node-red:4.0
           ports: [{containerPort: 1880}]
-          readinessProbe: {httpGet: {path: /, port: 1880}, periodSeconds: 1, successThreshold: 3} # its flows start a moment after its page is there
+          readinessProbe: {httpGet: {path: /, port: 1880}, periodSeconds: 1, successThreshold: 3} # flows start shortly after the editor is served
           volumeMounts: [{name: data, mountPath: /data}]
       volumes: [{name: data, persistentVolumeClaim: {claimName: nodered}}]

@@ -8,7 +8,7 @@ name: node-red
 functions:
   nodered:
     command: [node_modules/.bin/node-red, --port, "{port}", --userDir, data]
-    health: {path: /, successThreshold: 3} # its flows start a moment after its page is there
+    health: {path: /, successThreshold: 3} # flows start shortly after the editor is served
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"

@@ -1,4 +1,4 @@
-# The first example of Flask's guide in a container. SlimFaas runs already (docs/guides/docker.md).
+# The first example of Flask's guide in a container. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then curl http://localhost:30021/function/hello/
 services:
   hello:

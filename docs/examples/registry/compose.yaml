@@ -1,4 +1,4 @@
-# A container registry in a container. SlimFaas runs already (docs/guides/docker.md).
+# A container registry in a container. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then docker push reg.localhost:30021/hello
 services:
   registry:

@@ -17,7 +17,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: reg.example.com
-        SlimFaas/MaxBodySize: 10Gi # of one layer
+        SlimFaas/MaxBodySize: 10Gi # per image layer
     spec:
       containers:
         - name: registry

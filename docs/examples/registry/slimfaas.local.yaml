@@ -15,4 +15,4 @@ functions:
       SlimFaas/ReplicasMin: "0"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: reg.localhost
-      SlimFaas/MaxBodySize: 10Gi # of one layer
+      SlimFaas/MaxBodySize: 10Gi # per image layer

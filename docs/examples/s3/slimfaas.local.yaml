@@ -1,4 +1,4 @@
-# An S3 store in a folder, with versitygw. docs/guides/applications.md says why each line is here.
+# An S3 store in a directory, with versitygw. docs/guides/applications.md explains each line.
 #   go install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 #   mkdir docs/examples/s3/buckets
 #   make run MANIFEST=docs/examples/s3/slimfaas.local.yaml STATE=.slimfaas/s3

@@ -1,4 +1,4 @@
-# A single-page app with Vite, React and React Router. docs/guides/applications.md says why each line is here.
+# A single-page app with Vite, React and React Router. docs/guides/applications.md explains each line.
 #   (cd docs/examples/spa && npm install && npm run build)
 #   make run MANIFEST=docs/examples/spa/slimfaas.local.yaml STATE=.slimfaas/spa
 #   then open http://shop.localhost:30021 or http://localhost:30021/function/shop-path/
@@ -6,7 +6,7 @@ schemaVersion: 1
 name: spa
 
 functions:
-  # Vite's development server under a name of its own: a saved file shows at once.
+  # Vite's development server on its own host name, with hot reload.
   shop:
     command: [node_modules/.bin/vite, --host, 127.0.0.1, --port, "{port}", --strictPort]
     health: {path: /}
@@ -16,7 +16,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: shop.localhost
 
-  # The same under a path of the site.
+  # The same under a path prefix.
   shop-path:
     command: [node_modules/.bin/vite, --base, /function/shop-path/, --host, 127.0.0.1, --port, "{port}", --strictPort]
     health: {path: /function/shop-path/}
@@ -26,7 +26,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/KeepPrefix: "true"
 
-  # What is deployed: the built files, here with Vite's own small server.
+  # The production build, served by Vite's preview server.
   shop-built:
     command: [node_modules/.bin/vite, preview, --base, /function/shop-built/, --outDir, dist, --host, 127.0.0.1, --port, "{port}", --strictPort]
     health: {path: /function/shop-built/}

@@ -1,4 +1,4 @@
-# WordPress and its database in containers. SlimFaas runs already (docs/guides/docker.md).
+# WordPress and its database in containers. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://wp.localhost:30021
 services:
   mariadb:

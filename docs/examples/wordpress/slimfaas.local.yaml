@@ -1,4 +1,4 @@
-# WordPress and its database, both asleep until somebody reads the site. docs/guides/applications.md says why each line is here.
+# WordPress and its database, both asleep until somebody reads the site. docs/guides/applications.md explains each line.
 #   docs/examples/wordpress/install.sh
 #   make run MANIFEST=docs/examples/wordpress/slimfaas.local.yaml STATE=.slimfaas/wordpress
 #   then open http://wp.localhost:30021 or http://localhost:30021/function/blog/
@@ -16,7 +16,7 @@ functions:
       SlimFaas/DefaultVisibility: Private
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
 
-  # Under a name of its own.
+  # Served on its own host name.
   wordpress:
     command: [apache2, -d, ., -f, apache.conf, -DFOREGROUND]
     environment: {PORT: "{port}", NAME: wordpress, TABLE_PREFIX: wp_}
@@ -28,7 +28,7 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: wp.localhost
 
-  # Under a path of the site: WordPress "in a subdirectory".
+  # Served under a path prefix: WordPress "in a subdirectory".
   blog:
     command: [apache2, -d, ., -f, apache.conf, -DFOREGROUND]
     environment: {PORT: "{port}", NAME: blog, TABLE_PREFIX: blog_}

@@ -1,4 +1,4 @@
-# An authority of the installation's own, and a certificate per program: names are roles, wherever a pod lands.
+# A CA for this installation, and one certificate per program. A certificate names the program's role, not a host.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata: {name: slimfaas-self-signed}

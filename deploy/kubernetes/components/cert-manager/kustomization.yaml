@@ -1,5 +1,5 @@
-# Certificates of internal links by cert-manager instead of `scaler certs`, which goes on making the bus keys and tokens: add
-# "components: [../../components/cert-manager]" to an overlay.
+# Has cert-manager issue the certificates for internal connections. `scaler certs` still creates the bus keys and
+# tokens. To use it, add "components: [../../components/cert-manager]" to an overlay.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [certificates.yaml]

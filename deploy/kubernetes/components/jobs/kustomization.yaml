@@ -1,5 +1,5 @@
-# Optional: lets the scaler run jobs (docs/guides/jobs.md). Whoever may create Jobs may run any pod, so an admission policy says which. Part of the
-# overlay "demo". Needs Kubernetes 1.30.
+# Optional: lets the scaler run jobs (docs/guides/jobs.md). Permission to create Jobs allows running any pod, so an
+# admission policy restricts them. Included in the overlay "demo". Requires Kubernetes 1.30.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [permission.yaml, policy.yaml]

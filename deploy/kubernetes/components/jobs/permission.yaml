@@ -5,7 +5,7 @@ rules:
   - {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]}
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
-  # The service accounts that pods of jobs may have, by name. "use" is a verb of the policy slimfaas-jobs alone.
+  # The service accounts that job pods may use. Only the policy slimfaas-jobs checks the verb "use".
   - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [default], verbs: [use]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

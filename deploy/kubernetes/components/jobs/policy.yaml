@@ -1,4 +1,5 @@
-# What a scaler may create. It copies the pod template of a CronJob, which somebody else has written; one that was taken over would write its own.
+# Restricts the Jobs that the scaler may create. It normally copies a CronJob's pod template, but a compromised scaler
+# could write its own.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: slimfaas-jobs, labels: {app.kubernetes.io/part-of: slimfaas}}

@@ -1,4 +1,5 @@
-# A queue node with an empty volume waits for `queue add` instead of founding a cluster. Leave this out of a first installation.
+# A queue node with an empty volume waits for `queue add` instead of bootstrapping a cluster. Leave this out of a first
+# installation.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

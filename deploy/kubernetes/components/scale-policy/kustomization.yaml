@@ -1,5 +1,5 @@
-# The scaler leaves the workloads of Kubernetes itself alone, whoever has taken it over. Part of the overlay "production", where the scaler may
-# scale in every namespace. Needs Kubernetes 1.30.
+# Prevents even a compromised scaler from scaling Kubernetes' own workloads. Included in the overlay "production", where
+# the scaler may scale in every namespace. Requires Kubernetes 1.30.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [policy.yaml]

@@ -1,4 +1,4 @@
-# The policy says no, and its bindings say where. A binding of your own adds namespaces.
+# The policy denies scaling in the namespaces that its bindings select. Add a binding to protect more namespaces.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: slimfaas-scale}

@@ -1,4 +1,4 @@
-# For Prometheus' operator: add "components: [../../components/service-monitor]" to an overlay.
+# For the Prometheus Operator: add "components: [../../components/service-monitor]" to an overlay.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [pod-monitor.yaml]

@@ -1,4 +1,4 @@
-# One for all three programs: each serves /metrics on its port "admin".
+# One PodMonitor for all three programs: each serves /metrics on its port "admin".
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata: {name: slimfaas}

@@ -1,4 +1,5 @@
-# Everything in one namespace, beside upstream's demo functions: kubectl apply -k deploy/kubernetes/overlays/demo
+# Everything in one namespace, which the demo functions of SlimFaas for .NET also use:
+# kubectl apply -k deploy/kubernetes/overlays/demo
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: slimfaas-demo
@@ -11,14 +12,14 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
-# Warning: as in upstream's demo, whoever reaches the NodePort may read and write /data (docs/guides/data.md). Whoever reaches
-# port 5003 may register as a worker, and gets the calls of that name (docs/guides/workers.md).
+# Warning: anyone who reaches the NodePort may read and write /data (docs/guides/data.md). Anyone who reaches port 5003
+# may register as a worker and receive that function's calls (docs/guides/workers.md).
 patches:
   - target: {kind: Deployment, name: slimfaas-edge}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: Data__DefaultVisibility, value: Public}}
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: EDGE_WORKERS_OPEN, value: "true"}}
-# The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
+# The setup Job's name includes the version, because a Job is immutable and a new version may add secrets.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}
     targets:

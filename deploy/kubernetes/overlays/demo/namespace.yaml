@@ -1,4 +1,4 @@
-# Ours meets "restricted"; the demo functions do not, so here it only warns.
+# SlimFaas meets the "restricted" Pod Security Standard, but the demo functions do not, so violations only warn.
 apiVersion: v1
 kind: Namespace
 metadata:

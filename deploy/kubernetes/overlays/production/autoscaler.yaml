@@ -1,4 +1,4 @@
-# Edges are stateless: more of them for more traffic.
+# Edges are stateless, so they scale horizontally with the traffic.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: slimfaas-edge}

@@ -1,4 +1,4 @@
-# What the scaler may do with functions, in every namespace.
+# The scaler's permissions on functions, in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: slimfaas-functions}

@@ -1,4 +1,4 @@
-# The system in slimfaas-system, functions anywhere: kubectl apply -k deploy/kubernetes/overlays/production
+# SlimFaas in slimfaas-system, functions in any namespace: kubectl apply -k deploy/kubernetes/overlays/production
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: slimfaas-system
@@ -14,7 +14,7 @@ images:
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
 patches:
-  # Nodes of the queue on nodes of their own, or not at all.
+  # Require a different Kubernetes node for each queue node.
   - target: {kind: StatefulSet, name: slimfaas-queue}
     patch: |
       - op: replace
@@ -34,7 +34,7 @@ patches:
     patch: |
       - op: remove
         path: /spec/replicas
-# The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
+# The setup Job's name includes the version, because a Job is immutable and a new version may add secrets.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}
     targets:

@@ -1,5 +1,5 @@
-# One of each, for a small machine: kubectl apply -k deploy/kubernetes/overlays/single-node
-# A queue of one node loses nothing when it is restarted, and everything with its volume.
+# One instance of each program, for a small machine: kubectl apply -k deploy/kubernetes/overlays/single-node
+# A single-node queue keeps its data across restarts, but loses all of it if its volume is lost.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: slimfaas
@@ -44,11 +44,11 @@ patches:
       - op: replace
         path: /spec/template/spec/containers/0/env/2
         value: {name: EDGE_BUS_URLS, value: "tls://slimfaas-queue-0.slimfaas-queue:4222"}
-      # Take this out before you start a second edge: edges reach each other's workers there.
+      # Remove this before you add a second edge: edges need it to reach each other's workers.
       - op: add
         path: /spec/template/spec/containers/0/env/-
         value: {name: EDGE_PEER_ADDRESS, value: none}
-# The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
+# The setup Job's name includes the version, because a Job is immutable and a new version may add secrets.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}
     targets:

@@ -1,4 +1,4 @@
-# Ours meets "restricted"; functions beside it may not, so here it only warns.
+# SlimFaas meets the "restricted" Pod Security Standard, but your functions may not, so violations only warn.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# Takes the objects of the component away where there are some already: kustomize refuses an object that comes twice.
+# Removes the component's objects if they are already included, because kustomize rejects duplicate objects.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -10,7 +10,7 @@ metadata: {name: slimfaas-deletion-cost, labels: {app.kubernetes.io/part-of: sli
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-deletion-cost}
 subjects: [{kind: ServiceAccount, name: slimfaas-scaler}]
 ---
-# "patch pods" alone would also change the image of a running pod: this lets the scaler change one annotation and nothing else.
+# "patch pods" alone would allow changing a running pod's image. This policy limits the scaler to one annotation.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: slimfaas-deletion-cost, labels: {app.kubernetes.io/part-of: slimfaas}}
@@ -32,7 +32,7 @@ spec:
       message: the scaler may not change a pod's labels
     - expression: "variables.after.all(k, k == 'controller.kubernetes.io/pod-deletion-cost' || (k in variables.before && variables.before[k] == variables.after[k])) && variables.before.all(k, k == 'controller.kubernetes.io/pod-deletion-cost' || k in variables.after)"
       message: the scaler may change no annotation but controller.kubernetes.io/pod-deletion-cost
-    # An object whose owners are gone is deleted, and finalizers keep one from that.
+    # Owner references and finalizers control when a pod is deleted.
     - expression: "has(object.metadata.ownerReferences) == has(oldObject.metadata.ownerReferences) && (!has(object.metadata.ownerReferences) || object.metadata.ownerReferences == oldObject.metadata.ownerReferences)"
       message: the scaler may not change a pod's owners
     - expression: "has(object.metadata.finalizers) == has(oldObject.metadata.finalizers) && (!has(object.metadata.finalizers) || object.metadata.finalizers == oldObject.metadata.finalizers)"
