@@ -8,6 +8,8 @@ import (
 	"net/url"
 
 	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // explanation is the response of /explain. It gives the reasons for a function's replica count, according to
@@ -53,6 +55,7 @@ type explanation struct {
 		AwaitingRetry    int `json:"Waiting"`
 
 		IdleTimeoutSeconds *int   `json:"IdleTimeoutSeconds"`
+		MinReplicas        int    `json:"ReplicasMin"`
 		LastActiveAgoMs    *int64 `json:"LastActiveAgoMs"`
 		// NextAttemptInMs is the time until the next delayed async call is due, or nil if there is none.
 		NextAttemptInMs *int64   `json:"NextTryInMs"`
@@ -88,6 +91,17 @@ type explanation struct {
 	NotReadyReasons []string `json:"NotReady"`
 	Problems        []string `json:"Problems"`
 	Warnings        []string `json:"Warnings"`
+}
+
+// sleepsInMs returns the time until an idle function scales to zero. The result is not positive if that is
+// not expected.
+func (result *explanation) sleepsInMs() int64 {
+	activity := &result.Activity
+	if result.Reason != function.ReasonIdle || activity.MinReplicas > 0 ||
+		activity.IdleTimeoutSeconds == nil || activity.LastActiveAgoMs == nil {
+		return 0
+	}
+	return int64(*activity.IdleTimeoutSeconds)*1000 - *activity.LastActiveAgoMs
 }
 
 func (cs commandSet) explainCommand() *cobra.Command {

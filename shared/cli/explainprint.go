@@ -38,8 +38,11 @@ func (result *explanation) print(out io.Writer, listing *overview, programName s
 	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
 		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
 	next := result.ChangeCondition
-	if sleepsIn := formatSleepsIn(listed.SleepsAtUnixMs, listing.NowUnixMs); sleepsIn != "" {
+	if sleepsIn := formatSleepsIn(result.sleepsInMs(), 0); sleepsIn != "" {
 		next = sleepsIn + " unless it is called"
+	}
+	if listed.State == "Crashing" && result.Pause == nil {
+		next = "is restarted after a delay; " + next
 	}
 	for _, section := range []struct {
 		title string

@@ -140,6 +140,7 @@ each with the command to run next.`,
 				}
 				return PrintJSON(c.OutOrStdout(), entries)
 			}
+			e.addMissingSleepTimes(ctx, current)
 			return current.print(c.OutOrStdout(), c.Root().Name())
 		})
 	}

@@ -85,6 +85,28 @@ func (e *Edge) fetchOverview(ctx context.Context, name string) (*overview, error
 	return o, err
 }
 
+// addMissingSleepTimes asks the scaler when idle functions sleep if the edge does not know, as for a function
+// that was started but never called. It is best effort, and limited so that a long list stays quick.
+func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
+	const maxRequests, timeout = 10, time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	requests := 0
+	for i := range o.Functions {
+		f := &o.Functions[i]
+		// Only operators get NowUnixMs, and only they may ask for an explanation.
+		if o.NowUnixMs == 0 || f.Reason != function.ReasonIdle || f.SleepsAtUnixMs > 0 || requests == maxRequests {
+			continue
+		}
+		requests++
+		var result explanation
+		if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(f.Name), nil, &result); err != nil {
+			return
+		}
+		f.SleepsAtUnixMs = o.NowUnixMs + result.sleepsInMs()
+	}
+}
+
 // functionURL returns the URL of f, or only its path if the public address is unknown. It never uses the
 // internal port, where a function's scripts would run in a browser with the permissions of an operator.
 func (o *overview) functionURL(f *listedFunction) string {

@@ -254,3 +254,13 @@ func TestMissingDeletionCostPermissionCausesWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkloadHasImages(t *testing.T) {
+	t.Parallel()
+	cluster := newClusterCache("ns")
+	cluster.putObject(testStatefulSet("db", "postgres:17"))
+	w, _ := cluster.buildWorkload(workloadRef{"ns", kindStatefulSet, "db"})
+	if !slices.Equal(w.Images, []string{"postgres:17"}) {
+		t.Errorf("images %v", w.Images)
+	}
+}

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+)
+
+func TestFunctionURL(t *testing.T) {
+	t.Parallel()
+	const local, remote = "http://127.0.0.1:30031", "http://box:5001"
+	for _, c := range []struct{ edgeURL, version, address, want string }{
+		{local, "v1", `{"Port":30021,"Host":"f.localhost"}`, "http://f.localhost:30021/"},
+		{remote, "v1", `{"Port":30021,"Host":"f.localhost"}`, "http://box:30021/function/f/"},
+		{local, "v1", `{"Host":"f.example","TLS":true}`, "https://f.example/"},
+		{"http://[::1]:5001", "v1", `{"Port":80}`, "http://[::1]:80/function/f/"},
+		{local, "v1", `{}`, "/function/f/"}, // never the internal port
+		{"https://faas.example", "", `{}`, "https://faas.example/function/f/"},
+	} {
+		var f listedFunction
+		if err := json.Unmarshal([]byte(`{"Name":"f","Address":`+c.address+`}`), &f); err != nil {
+			t.Fatal(err)
+		}
+		if got := (&overview{edgeURL: c.edgeURL, Version: c.version}).functionURL(&f); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestFormatDurationOmitsZeroUnits(t *testing.T) {
+	t.Parallel()
+	for d, want := range map[time.Duration]string{
+		53 * time.Second: "53s", 5 * time.Minute: "5m", time.Hour: "1h", 90 * time.Minute: "1h30m",
+	} {
+		if got := formatDuration(d); got != want {
+			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
+		}
+	}
+}
