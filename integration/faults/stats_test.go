@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/histogram"
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
@@ -81,10 +82,10 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 		t.Errorf("%+v", savingsAfter)
 	}
 	if h := harness.ReadStats[stats.History](c, "/history/large").Total; h.Wakes != historyBefore.Total.Wakes+1 ||
-		h.WakeMs <= 0 {
+		h.WakeMs <= 0 || h.WakeSamples != h.Wakes || h.WakeP50Ms <= 0 || h.WakeP95Ms < h.WakeP50Ms {
 		t.Errorf("after one wake: %+v", h)
 	}
-	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(output) {
+	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured +1$`).MatchString(output) {
 		t.Error("slimfaas savings lacks the function's line")
 	}
 	if csv := slimfaasOutput(c, "savings", "--csv"); strings.Count(csv, "\n") != 3 || !strings.Contains(csv, ",large,") {
@@ -111,6 +112,9 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, startCluste
 				h := harness.ReadStats[stats.History](c, "/history/counted?range="+period).Total
 				if h.Calls != wantCalls || h.Errors != wantErrors || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
 					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, wantCalls, wantErrors)
+				}
+				if h.CallSamples != wantCalls || h.CallP50Ms < 20*(1-histogram.RelativeError) || h.CallP95Ms < h.CallP50Ms {
+					return fmt.Errorf("%s: %+v, want percentiles of %d calls of at least 20 ms", period, h, wantCalls)
 				}
 			}
 			return nil

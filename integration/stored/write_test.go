@@ -42,7 +42,7 @@ func writeFixture(t *testing.T, releaseBinDir, shutdownMode string) {
 	})
 	realClockStack.Stop(syscall.SIGTERM)
 
-	futureBinDir := copyWithClockOffset(t, releaseBinDir)
+	futureBinDir := copyWithClockOffset(t, releaseBinDir, clockOffset)
 	s := startStack(t, futureBinDir, dir, f, 3)
 	w.stack = s
 	w.storeAll()

@@ -193,12 +193,14 @@ func (s *stack) checkJSON(source, path string, value any) {
 }
 
 // waitAndProbe polls GET path until the body contains text, and then probes it.
-func (s *stack) waitAndProbe(path, wantText string) {
+func (s *stack) waitAndProbe(path string, wantTexts ...string) {
 	s.t.Helper()
-	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+wantText, func() error {
+	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+strings.Join(wantTexts, " and "), func() error {
 		_, respBody, err := s.cluster.Get(0, path)
-		if err == nil && !strings.Contains(string(respBody), wantText) {
-			err = fmt.Errorf("%s", respBody)
+		for _, text := range wantTexts {
+			if err == nil && !strings.Contains(string(respBody), text) {
+				err = fmt.Errorf("%s", respBody)
+			}
 		}
 		return err
 	})
@@ -284,8 +286,11 @@ func (s *stack) probeRoutes() {
 	s.waitAndProbe("/async-calls?function=patient", `"State":"Waiting"`)
 	s.waitAndProbe("/job/report/"+runID, `"State":"Succeeded"`)
 	s.waitAndProbe("/activity/steady", `"Event":"news"`)
+	// Percentiles are absent without samples. The function "asleep" has had both a call and a cold start.
+	for _, path := range []string{"/history/asleep", "/history"} {
+		s.waitAndProbe(path, `"CallSamples":`, `"WakeSamples":`)
+	}
 	for _, suffix := range []string{"", "/steady"} {
-		s.waitAndProbe("/history"+suffix, `"Range":"hour"`)
 		s.waitAndProbe("/savings"+suffix, `"Name":"steady"`)
 	}
 	s.waitAndProbe("/explain/patient", `"Waiting":1`)
@@ -402,7 +407,7 @@ func (s *stack) addQueryParameterFacts(runID, callID string) {
 		"/async-calls?limit=", "/async-calls?after=", "/async-calls?state=", "/async-calls?state=Dead&function=",
 		"/dead-letters/failing?limit=", "/dead-letters/failing?after=", "/async-calls/" + callID + "?wait=",
 		"/job/report/" + runID + "?wait=", "/logs/steady?tail=", "/logs/steady?follow=", "/logs/steady?replica=",
-		"/history?range=", "/savings?range=",
+		"/history?range=", "/history?step=", "/savings?range=",
 	} {
 		baseline, parameter, _ := strings.Cut(path, "?")
 		if before, last, hasSecondParameter := strings.Cut(parameter, "&"); hasSecondParameter {

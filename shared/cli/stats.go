@@ -26,10 +26,10 @@ func configureStatsCommand[T any](
 	cs commandSet, c *cobra.Command, defaultRange string, printResponse func(io.Writer, T) error,
 ) *cobra.Command {
 	c.Args, c.ValidArgsFunction = ArgsBetween(0, 1, ""), cs.completeFunctionNames
-	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
+	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "time range: hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *period != "hour" && *period != "week" {
-			return program.UsageErrorf("--range is hour or week, and not %q", *period)
+			return program.UsageErrorf("invalid --range %q: must be hour or week", *period)
 		}
 		path := "/" + c.Name()
 		if len(args) > 0 {
@@ -60,8 +60,8 @@ func (e *Edge) diagnoseStatsNotFound(ctx context.Context, optionalFunctionName [
 	case isNotFound(e.DoJSON(ctx, http.MethodGet, "/cluster", nil, nil)):
 		return e.operatorOnlyError()
 	}
-	return errors.New(
-		"there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
+	return errors.New("no statistics have been recorded yet; " +
+		"run `slimfaas cluster` to check that a scaler is the leader and that all components are up to date")
 }
 
 func (cs commandSet) historyCommand() *cobra.Command {
@@ -78,14 +78,49 @@ func printHistory(out io.Writer, h stats.History) error {
 	// The history is divided into steps of h.Step milliseconds, starting at h.From. There is no data before
 	// h.Since.
 	firstStepWithData := int((h.Since - h.From) / max(1, h.Step))
-	return PrintTable(out, [][]string{
-		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, firstStepWithData)},
-		{"errors", fmt.Sprint(h.Total.Errors), sparkline(h.Errors, firstStepWithData)},
-		{"a call took", stats.FormatNumber(h.Total.CallMs) + " ms", sparkline(h.CallMs, firstStepWithData)},
-		{"replicas", stats.FormatNumber(h.Total.Replicas), sparkline(h.Replicas, firstStepWithData)},
-		{"wakes", fmt.Sprint(h.Total.Wakes), sparkline(h.Wakes, firstStepWithData)},
-		{"a wake took", stats.FormatNumber(h.Total.WakeMs) + " ms", sparkline(h.WakeMs, firstStepWithData)},
-	})
+	countRow := func(label string, total uint64, steps []uint64) []string {
+		return []string{label, fmt.Sprint(total), sparkline(steps, firstStepWithData)}
+	}
+	durationRow := func(label string, totalMs float64, steps []float64) []string {
+		return []string{label, formatMilliseconds(totalMs), sparkline(steps, firstStepWithData)}
+	}
+	total := h.Total
+	rows := [][]string{
+		countRow("calls", total.Calls, h.Calls), countRow("errors", total.Errors, h.Errors),
+		durationRow("latency mean", total.CallMs, h.CallMs),
+	}
+	if total.CallSamples > 0 {
+		rows = append(rows, durationRow("latency p50", total.CallP50Ms, h.CallP50Ms),
+			durationRow("latency p95", total.CallP95Ms, h.CallP95Ms))
+	}
+	rows = append(rows,
+		[]string{"replicas mean", stats.FormatNumber(total.Replicas), sparkline(h.Replicas, firstStepWithData)},
+		countRow("cold starts", total.Wakes, h.Wakes), durationRow("cold start mean", total.WakeMs, h.WakeMs))
+	if total.WakeSamples > 0 {
+		rows = append(rows, durationRow("cold start p50", total.WakeP50Ms, h.WakeP50Ms),
+			durationRow("cold start p95", total.WakeP95Ms, h.WakeP95Ms))
+	}
+	if err := PrintTable(out, rows); err != nil {
+		return err
+	}
+	if total.CallSamples < total.Calls || total.WakeSamples < total.Wakes {
+		fmt.Fprintf(out, "\nPercentiles cover %d of %d calls and %d of %d cold starts.\n"+
+			"The others were recorded by an older release, or their histograms did not fit in QUEUE_STATS_BYTES.\n",
+			total.CallSamples, total.Calls, total.WakeSamples, total.Wakes)
+	}
+	return nil
+}
+
+// formatMilliseconds formats a duration such as "12 ms" or "1.5 s". It returns "-" for 0, which means that there
+// were no samples.
+func formatMilliseconds(ms float64) string {
+	switch {
+	case ms == 0:
+		return "-"
+	case ms < 999.5:
+		return stats.FormatNumber(ms) + " ms"
+	}
+	return stats.FormatNumber(ms/1000) + " s"
 }
 
 // sparkline draws a time series, which has one value per time step, as a one-line bar chart that starts at
@@ -109,7 +144,7 @@ func sparkline[N uint64 | float64](steps []N, firstStepWithData int) string {
 }
 
 // savingsCommand returns the `savings` command, which shows the memory and CPU that scaling to zero has
-// freed.
+// saved.
 func (cs commandSet) savingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "savings [FUNCTION]",
@@ -117,7 +152,7 @@ func (cs commandSet) savingsCommand() *cobra.Command {
 		Example: `  slimfaas savings
   slimfaas savings --csv > savings.csv`,
 	}
-	asCSV := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
+	asCSV := c.Flags().Bool("csv", false, "print CSV with one row per function, in GB-hours and core-hours")
 	return configureStatsCommand(cs, c, "week", func(out io.Writer, s stats.Savings) error {
 		if *asCSV {
 			return writeSavingsCSV(out, s)
@@ -144,21 +179,22 @@ func printSavings(out io.Writer, s stats.Savings) error {
 	return nil
 }
 
-// savingRows returns a header row and one row per saving. It sorts savings in place, by freed memory in
+// savingRows returns a header row and one row per saving. It sorts savings in place, by saved memory in
 // descending order.
 func savingRows(nameColumnHeading string, savings []stats.Saving) [][]string {
 	slices.SortStableFunc(savings, func(a, b stats.Saving) int { return cmp.Compare(b.Memory, a.Memory) })
-	rows := [][]string{{nameColumnHeading, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
+	rows := [][]string{
+		{nameColumnHeading, "ASLEEP", "AVG REPLICAS", "MEMORY SAVED", "CORES SAVED", "SOURCE", "BASELINE REPLICAS"},
+	}
 	for _, saving := range savings {
-		row := []string{
-			saving.Name, stats.FormatPercent(saving.Asleep),
-			fmt.Sprintf("%s of %d", stats.FormatNumber(saving.Replicas), saving.ReplicasAtStart),
-		}
+		memory, cores := stats.FormatBytes(saving.Memory), stats.FormatNumber(saving.Cores)
 		if saving.Source == "" {
-			rows = append(rows, append(row, "", "", "not known"))
-		} else {
-			rows = append(rows, append(row, stats.FormatBytes(saving.Memory), stats.FormatNumber(saving.Cores), saving.Source))
+			memory, cores = "-", "-"
 		}
+		rows = append(rows, []string{
+			saving.Name, stats.FormatPercent(saving.Asleep), stats.FormatNumber(saving.Replicas), memory, cores,
+			cmp.Or(saving.Source, "unknown"), fmt.Sprint(saving.ReplicasAtStart),
+		})
 	}
 	return rows
 }

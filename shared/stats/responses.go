@@ -27,7 +27,14 @@ type History struct {
 	CallMs   []float64 `json:"CallMs"`   // mean duration of a call
 	Replicas []float64 `json:"Replicas"` // mean number of replicas
 	WakeMs   []float64 `json:"WakeMs"`   // mean duration of a cold start
-	Total    Totals    `json:"Total"`
+	// CallP50Ms and CallP95Ms are percentiles of the duration of a call, and WakeP50Ms and WakeP95Ms of a cold
+	// start (see Totals). A step without samples has 0. They are absent if no step has samples. Percentiles
+	// cannot be averaged: to get those of longer steps, use the query parameter step.
+	CallP50Ms []float64 `json:"CallP50Ms,omitempty"`
+	CallP95Ms []float64 `json:"CallP95Ms,omitempty"`
+	WakeP50Ms []float64 `json:"WakeP50Ms,omitempty"`
+	WakeP95Ms []float64 `json:"WakeP95Ms,omitempty"`
+	Total     Totals    `json:"Total"`
 }
 
 // Totals summarizes a time span: the number of calls, failed calls (Errors) and cold starts (Wakes), the mean
@@ -40,6 +47,18 @@ type Totals struct {
 	CallMs   float64 `json:"CallMs"`
 	Replicas float64 `json:"Replicas"`
 	WakeMs   float64 `json:"WakeMs"`
+	// CallP50Ms and CallP95Ms are the 50th and 95th percentile of the duration of a call, and WakeP50Ms and
+	// WakeP95Ms of a cold start. They are estimated from histograms, with an error of less than 12% or 0.016 ms,
+	// up to 70 minutes. They are absent if there are no samples.
+	CallP50Ms float64 `json:"CallP50Ms,omitempty"`
+	CallP95Ms float64 `json:"CallP95Ms,omitempty"`
+	WakeP50Ms float64 `json:"WakeP50Ms,omitempty"`
+	WakeP95Ms float64 `json:"WakeP95Ms,omitempty"`
+	// CallSamples and WakeSamples are the numbers of calls and cold starts that the percentiles cover. They are
+	// less than Calls and Wakes if an older release recorded some of those, or if the oldest histograms were
+	// dropped to stay within QUEUE_STATS_BYTES.
+	CallSamples uint64 `json:"CallSamples,omitempty"`
+	WakeSamples uint64 `json:"WakeSamples,omitempty"`
 }
 
 // Savings is the response of GET /savings.

@@ -25,14 +25,16 @@ const (
 
 // StatsReport is also the command in the Raft log.
 type StatsReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sender        uint64                 `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`           // a random ID for one incarnation of an edge, or one term of a scaler
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`        // counts the sender's reports from 1
-	NowMs         int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the sender's monotonic clock when it sent the report
-	Entries       []*StatsEntry          `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
-	Room          int64                  `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"` // the capacity for all statistics, in bytes; set by the queue's leader
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sender   uint64                 `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`           // a random ID for one incarnation of an edge, or one term of a scaler
+	Sequence uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`        // counts the sender's reports from 1
+	NowMs    int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the sender's monotonic clock when it sent the report
+	Entries  []*StatsEntry          `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
+	Room     int64                  `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"` // the capacity for all statistics, in bytes; set by the queue's leader
+	// Record histograms of durations. Set by the queue's leader if all nodes support version 2 of this command.
+	KeepHistograms bool `protobuf:"varint,6,opt,name=keep_histograms,json=keepHistograms,proto3" json:"keep_histograms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatsReport) Reset() {
@@ -98,6 +100,13 @@ func (x *StatsReport) GetRoom() int64 {
 		return x.Room
 	}
 	return 0
+}
+
+func (x *StatsReport) GetKeepHistograms() bool {
+	if x != nil {
+		return x.KeepHistograms
+	}
+	return false
 }
 
 type StatsReceipt struct {
@@ -327,7 +336,8 @@ type StatsCalls struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Calls         uint32                 `protobuf:"varint,1,opt,name=calls,proto3" json:"calls,omitempty"`
 	Errors        uint32                 `protobuf:"varint,2,opt,name=errors,proto3" json:"errors,omitempty"`
-	Seconds       float32                `protobuf:"fixed32,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // of all these calls together
+	Seconds       float32                `protobuf:"fixed32,3,opt,name=seconds,proto3" json:"seconds,omitempty"`   // of all these calls together
+	Durations     []byte                 `protobuf:"bytes,4,opt,name=durations,proto3" json:"durations,omitempty"` // a histogram of these calls, encoded by package histogram; empty from an older edge
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +391,13 @@ func (x *StatsCalls) GetSeconds() float32 {
 		return x.Seconds
 	}
 	return 0
+}
+
+func (x *StatsCalls) GetDurations() []byte {
+	if x != nil {
+		return x.Durations
+	}
+	return nil
 }
 
 // StatsLevel is a function's number of replicas. It holds until the next one, so an unchanged function needs no report.
@@ -918,13 +935,14 @@ var File_stats_proto protoreflect.FileDescriptor
 
 const file_stats_proto_rawDesc = "" +
 	"\n" +
-	"\vstats.proto\x12\vslimfaas.v1\"\x9f\x01\n" +
+	"\vstats.proto\x12\vslimfaas.v1\"\xc8\x01\n" +
 	"\vStatsReport\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x06R\x06sender\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x15\n" +
 	"\x06now_ms\x18\x03 \x01(\x03R\x05nowMs\x121\n" +
 	"\aentries\x18\x04 \x03(\v2\x17.slimfaas.v1.StatsEntryR\aentries\x12\x12\n" +
-	"\x04room\x18\x05 \x01(\x03R\x04room\"-\n" +
+	"\x04room\x18\x05 \x01(\x03R\x04room\x12'\n" +
+	"\x0fkeep_histograms\x18\x06 \x01(\bR\x0ekeepHistograms\"-\n" +
 	"\fStatsReceipt\x12\x1d\n" +
 	"\n" +
 	"begin_anew\x18\x01 \x01(\bR\tbeginAnew\"\xda\x02\n" +
@@ -939,12 +957,13 @@ const file_stats_proto_rawDesc = "" +
 	"\x03use\x18\a \x01(\v2\x15.slimfaas.v1.StatsUseH\x00R\x03use\x125\n" +
 	"\x06begins\x18\b \x01(\v2\x1b.slimfaas.v1.StatsBeginningH\x00R\x06begins\x12\x14\n" +
 	"\x04ends\x18\t \x01(\bH\x00R\x04endsB\x06\n" +
-	"\x04what\"T\n" +
+	"\x04what\"r\n" +
 	"\n" +
 	"StatsCalls\x12\x14\n" +
 	"\x05calls\x18\x01 \x01(\rR\x05calls\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\rR\x06errors\x12\x18\n" +
-	"\aseconds\x18\x03 \x01(\x02R\aseconds\"r\n" +
+	"\aseconds\x18\x03 \x01(\x02R\aseconds\x12\x1c\n" +
+	"\tdurations\x18\x04 \x01(\fR\tdurations\"r\n" +
 	"\n" +
 	"StatsLevel\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x12*\n" +

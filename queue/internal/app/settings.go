@@ -80,7 +80,7 @@ type Retention struct {
 	UploadIdle time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long an upload from a connected edge may stall before it is discarded."`
 	// StatsBytes limits the size of the call statistics, which are time series. A "step" is one interval of
 	// such a series.
-	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Storage for the last hour's and week's statistics, in bytes. Over the limit, the oldest samples are deleted. A constantly busy function needs 40 KiB. 0 disables statistics."`
+	StatsBytes int64 `env:"STATS_BYTES" envDefault:"33554432" doc:"Storage for the last hour's and week's statistics, in bytes. Over the limit, the oldest percentiles are deleted first, then the oldest samples. A constantly busy function needs 40 KiB, and about 110 KiB more for percentiles. 0 disables statistics."`
 	// StoreBytes limits the total size of the key-value store and the file store that are served under the
 	// URL path /data, which is unrelated to DataDir.
 	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"Maximum total size of all values and files in /data, in bytes. Each item counts as at least 1 KiB. With 0, nothing can be stored."`

@@ -43,8 +43,13 @@ func TestServeStatusAndBody(t *testing.T) {
 		{"GET /history?range=Week", true, 200, `"Step":600000`},
 		{"GET /savings", true, 200, `"Functions":[]`},
 		{"GET /savings", false, 404, "not-found"},
-		{"GET /savings/{}", true, 404, "no function nobody"},
+		{"GET /savings/{}", true, 404, "no statistics for function nobody"},
 		{"GET /history?range=year", true, 400, "hour or week"},
+		{"GET /history?step=3600", true, 200, `"Step":3600000`},
+		{"GET /history?step=0", true, 400, "multiple of 10 seconds, up to 3600"},
+		{"GET /history?step=3610", true, 400, "multiple of 10 seconds"},
+		{"GET /history?step=1m", true, 400, "multiple of 10 seconds"},
+		{"GET /history?range=week&step=60", true, 400, "multiple of 600 seconds"},
 		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Omit it to select all"},
 	} {
 		got, err := serveRequest(c.target, c.isOperator)
@@ -87,20 +92,20 @@ func TestSavingsAddUp(t *testing.T) {
 		newSummary("paused", "b", 0, 0, 0, pausedUsage),
 		newSummary("unknown", "b", 0, 0, 0, nil),
 	}, usage, true)
-	if want := "Asleep 97 % of the last week; 2.8 GB of memory and 1.4 cores free on average."; savings.Text != want {
+	if want := "Asleep 97 % of the last week; saved 2.8 GB of memory and 1.4 cores on average."; savings.Text != want {
 		t.Errorf("%q, want %q", savings.Text, want)
 	}
 	if len(savings.Functions) != 4 || savings.Namespaces[0].Memory != 1.8e9 || savings.Namespaces[1].Memory != 1e9 {
 		t.Errorf("%+v", savings)
 	}
 	// Basis is the text that explains how the figures were computed.
-	for _, want := range []string{"what others request", "1 of 4 functions", "paused", "itself requests 1 GB"} {
+	for _, want := range []string{"requests for others", "1 of 4 functions", "Paused", "itself requests 1 GB"} {
 		if !strings.Contains(savings.Basis, want) {
 			t.Errorf("%q lacks %q", savings.Basis, want)
 		}
 	}
 	savings = computeSavings(query, []statsfsm.SleepSummary{newSummary("busy", "", 0, weekMs, 4, usage)}, nil, false)
-	want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."
+	want := "Asleep 0 % of the last week; extra replicas used 2 GB of memory and 1 core on average."
 	if savings.Text != want {
 		t.Errorf("%q, want %q", savings.Text, want)
 	}

@@ -128,14 +128,14 @@ func resourcesOf(usage *wire.StatsUse) stats.Resources {
 // summaryText describes the total savings in one sentence for the user.
 func summaryText(s stats.Savings) string {
 	if s.Total.Seconds == 0 {
-		return "No function has been watched yet."
+		return "No statistics have been recorded yet."
 	}
 	text := fmt.Sprintf("Asleep %s of %s", stats.FormatPercent(s.Total.Asleep), s.Describe())
-	if freedText := formatResources(s.Total.Memory, s.Total.Cores); freedText != "" {
-		text += "; " + freedText + " free on average"
+	if savedText := formatResources(s.Total.Memory, s.Total.Cores); savedText != "" {
+		text += "; saved " + savedText + " on average"
 	}
 	if extraText := formatResources(-s.Total.Memory, -s.Total.Cores); extraText != "" {
-		text += "; further replicas took " + extraText + " on average"
+		text += "; extra replicas used " + extraText + " on average"
 	}
 	return text + "."
 }
@@ -159,10 +159,10 @@ func formatResources(memory int64, cores float64) string {
 // sourceTexts holds, for each value of stats.Resources.Source, the sentence that says where the numbers come
 // from.
 var sourceTexts = map[string]string{
-	stats.SourceMeasured: "The figures come from what replicas really used.",
-	stats.SourceRequests: "The figures come from what replicas request.",
-	stats.SourceMixed:    "The figures come from what some replicas really used, and from what others request.",
-	"":                   "What a replica uses is not known yet.",
+	stats.SourceMeasured: "Savings are based on the replicas' measured resource usage.",
+	stats.SourceRequests: "Savings are based on the replicas' resource requests.",
+	stats.SourceMixed:    "Savings are based on measured usage for some functions and resource requests for others.",
+	"":                   "The replicas' resource usage is not known yet.",
 }
 
 // methodologyText explains to the user how the numbers in s were obtained.
@@ -177,14 +177,14 @@ func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string 
 		}
 	}
 	if unknownUsageCount < len(summaries) {
-		sentences = append(sentences, "They compare with ReplicasAtStart replicas that never sleep.")
+		sentences = append(sentences, "The baseline is each function's ReplicasAtStart running all the time.")
 	}
 	if unknownUsageCount > 0 && unknownUsageCount < len(summaries) {
 		sentences = append(sentences,
-			fmt.Sprintf("The use of %d of %d functions is not known.", unknownUsageCount, len(summaries)))
+			fmt.Sprintf("Resource usage is unknown for %d of %d functions.", unknownUsageCount, len(summaries)))
 	}
 	if pausedCount > 0 {
-		sentences = append(sentences, "A paused container keeps its memory.")
+		sentences = append(sentences, "Paused containers keep their memory, so they save only CPU.")
 	}
 	// s.Own is the resource usage of SlimFaas itself.
 	if systemUsageText := formatResources(s.Own.Memory, s.Own.Cores); systemUsageText != "" {

@@ -31,12 +31,12 @@ func (s *Server) statsBudgetBytes() int64 {
 func (l leaderAPI) StatsUnavailableReason() string {
 	switch {
 	case l.config.MaxStatsBytes == 0:
-		return "The queue keeps no statistics, because QUEUE_STATS_BYTES is 0."
+		return "Statistics are disabled because QUEUE_STATS_BYTES is 0. Set it to a positive size to enable them."
 	case l.statsBudgetBytes() == 0:
-		return "The queue keeps no statistics while its disk is nearly full. Give the disk more room."
+		return "Statistics are not recorded while the queue's disk is nearly full. Free up space or enlarge the disk."
 	// Version 0 means that some node does not know the state machine for statistics.
 	case l.config.Node.KindVersion(statsfsm.Kind.Name) == 0:
-		return "The queue keeps statistics when all its nodes run this release. Finish the upgrade."
+		return "Statistics are not recorded while a queue node runs an older release. Finish upgrading the queue nodes."
 	}
 	return ""
 }
@@ -72,6 +72,7 @@ func (s *Server) HandIn(
 	if s.config.Node.KindVersion(statsfsm.Kind.Name) == 0 {
 		return nil, connect.NewError(connect.CodeUnimplemented, errors.New("a queue node runs an older release"))
 	}
+	setStatsVersion(report, s.config.Node.KindVersion(statsfsm.Kind.Name))
 	body, err := proto.Marshal(report)
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInvalidArgument, err)
@@ -92,9 +93,22 @@ func (s *Server) HandIn(
 	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
 }
 
+// setStatsVersion makes report a command of the given version, which all nodes must support.
+func setStatsVersion(report *wire.StatsReport, version uint8) {
+	report.KeepHistograms = version >= statsfsm.VersionHistograms
+	if report.KeepHistograms {
+		return
+	}
+	for _, entry := range report.GetEntries() {
+		if calls := entry.GetCalls(); calls != nil {
+			calls.Durations = nil
+		}
+	}
+}
+
 func validateStatsReport(role string, report *wire.StatsReport) error {
 	if role != RoleScaler && statsfsm.HasScalerEntries(report) {
-		return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may report calls only", role))
+		return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may only report call counts", role))
 	}
 	for _, e := range report.GetEntries() {
 		// A function's name may include its namespace. A Level entry holds a function's replica count and

@@ -3,10 +3,11 @@
 package counters
 
 import (
-	"math/bits"
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/histogram"
 )
 
 // StatusClass is a class of HTTP status codes.
@@ -37,31 +38,37 @@ func StatusClassOf(status int) StatusClass {
 	return StatusClass(status / 100)
 }
 
-// NumBuckets is the number of duration buckets: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and one for
-// longer calls.
+// NumBuckets is the number of duration buckets in ClassStats: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and
+// one for longer calls. Each is the sum of several buckets of package histogram.
 const NumBuckets = 24
 
 // BucketBound returns the upper bound in seconds of any bucket but the last.
 func BucketBound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 }
 
-// Calls holds a duration histogram for each status class. The zero value is ready to use, and it is safe for
-// concurrent use.
+// Calls holds a duration histogram for each status class, allocated when the class first occurs. The zero
+// value is ready to use, and it is safe for concurrent use.
 type Calls struct {
-	byClass [numClasses]histogram
+	byClass [numClasses]atomic.Pointer[classCounters]
 }
 
-type histogram struct {
-	buckets    [NumBuckets]atomic.Uint64 // calls in each duration bucket, not cumulative
-	totalNanos atomic.Uint64             // sum of all durations
+type classCounters struct {
+	totalNanos atomic.Uint64                       // sum of all durations
+	buckets    [histogram.NumBuckets]atomic.Uint64 // calls in each duration bucket, not cumulative
 }
 
 // Record records a completed call.
 func (c *Calls) Record(class StatusClass, duration time.Duration) {
-	hist := &c.byClass[class]
-	nanos := uint64(max(duration, 1)) // at least 1, so the conversion is safe
-	hist.totalNanos.Add(nanos)
-	hist.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
+	counters := c.byClass[class].Load()
+	if counters == nil {
+		c.byClass[class].CompareAndSwap(nil, new(classCounters))
+		counters = c.byClass[class].Load()
+	}
+	counters.totalNanos.Add(uint64(max(duration, 1))) // at least 1, so the conversion is safe
+	counters.buckets[histogram.BucketOf(duration)].Add(1)
 }
+
+// totalSeconds returns the sum of all durations, which fits a Duration for 292 years.
+func (c *classCounters) totalSeconds() float64 { return time.Duration(c.totalNanos.Load()).Seconds() }
 
 // ClassStats is a snapshot of the calls in one status class.
 type ClassStats struct {
@@ -74,11 +81,17 @@ type ClassStats struct {
 // Stats returns a snapshot for every class, including those without calls.
 func (c *Calls) Stats() (statsByClass [numClasses]ClassStats) {
 	for class := range statsByClass {
-		stats, hist := &statsByClass[class], &c.byClass[class]
-		// The total in nanoseconds fits a Duration for 292 years.
-		stats.StatusClass, stats.TotalSeconds = StatusClass(class), time.Duration(hist.totalNanos.Load()).Seconds()
-		for i := range hist.buckets {
-			stats.Count += hist.buckets[i].Load()
+		stats, counters := &statsByClass[class], c.byClass[class].Load()
+		stats.StatusClass = StatusClass(class)
+		if counters == nil {
+			continue
+		}
+		stats.TotalSeconds = counters.totalSeconds()
+		next := 0 // the first of counters.buckets that has not been added yet
+		for i := range stats.CumulativeCounts {
+			for last := histogram.BucketOf(time.Millisecond << i); next <= last; next++ {
+				stats.Count += counters.buckets[next].Load()
+			}
 			stats.CumulativeCounts[i] = stats.Count
 		}
 	}
@@ -130,22 +143,42 @@ func (f *Function) ByKind(yield func(Kind, *Calls) bool) {
 	}
 }
 
-// Totals returns how many calls of all kinds have ended, and how many of those failed with a 5xx status or
-// were aborted.
-func (f *Function) Totals() (total, failed uint64) {
+// Summary is a snapshot of a function's completed calls of all kinds.
+type Summary struct {
+	Calls        uint64
+	FailedCalls  uint64 // those that had a 5xx status or were aborted
+	TotalSeconds float64
+	Durations    histogram.Histogram
+}
+
+// Summary returns a snapshot of the function's calls.
+func (f *Function) Summary() (s Summary) {
 	for _, calls := range f.ByKind {
-		for class := range calls.byClass {
-			var n uint64
-			for i := range calls.byClass[class].buckets {
-				n += calls.byClass[class].buckets[i].Load()
+		for class := range numClasses {
+			counters := calls.byClass[class].Load()
+			if counters == nil {
+				continue
 			}
-			total += n
-			if StatusClass(class) == ServerError || StatusClass(class) == Aborted {
-				failed += n
+			var count uint64
+			for i := range counters.buckets {
+				n := counters.buckets[i].Load()
+				s.Durations[i] += n
+				count += n
+			}
+			s.Calls += count
+			s.TotalSeconds += counters.totalSeconds()
+			if class == ServerError || class == Aborted {
+				s.FailedCalls += count
 			}
 		}
 	}
-	return total, failed
+	return s
+}
+
+// Totals returns the Calls and FailedCalls of the function's Summary.
+func (f *Function) Totals() (total, failed uint64) {
+	s := f.Summary()
+	return s.Calls, s.FailedCalls
 }
 
 // loadOrCreate returns the counters that ptr points to, allocating them on first use.

@@ -3,6 +3,8 @@ package counters
 import (
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/histogram"
 )
 
 func TestDurationBuckets(t *testing.T) {
@@ -60,6 +62,19 @@ func TestRecordDoesNotAllocate(t *testing.T) {
 	var f Function
 	if n := testing.AllocsPerRun(100, func() { f.Record(Event, ServerError, time.Second) }); n != 0 {
 		t.Errorf("a call takes %v allocations", n)
+	}
+}
+
+func TestSummaryCoversAllKindsAndClasses(t *testing.T) {
+	t.Parallel()
+	var f Function
+	f.Record(Sync, Successful, time.Second)
+	f.Record(Sync, Aborted, time.Second)
+	f.Record(Async, ServerError, 3*time.Second)
+	want := Summary{Calls: 3, FailedCalls: 2, TotalSeconds: 5}
+	want.Durations[histogram.BucketOf(time.Second)], want.Durations[histogram.BucketOf(3*time.Second)] = 2, 1
+	if got := f.Summary(); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 

@@ -3,11 +3,14 @@
 package statsreport
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/shared/histogram"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -35,13 +38,14 @@ type sampler struct {
 
 	mu           sync.Mutex // guards the fields below
 	lastSampleAt time.Time
-	lastTotals   map[*replica.Function]callTotals
+	lastTotals   map[*replica.Function]*callTotals // nil for a function that has never been called
 }
 
 // callTotals holds a function's cumulative counters.
 type callTotals struct {
 	calls, failedCalls uint64
 	durationSeconds    float64
+	durations          []byte // an encoded histogram.Histogram, which takes much less memory than a decoded one
 }
 
 // sampleAll adds an entry for each function that was called since the last sample.
@@ -51,7 +55,7 @@ func (s *sampler) sampleAll(now time.Time) {
 	// Timestamp the entries halfway between the samples, so that small clock skew cannot move them to another
 	// interval.
 	midpoint := now.Add(-now.Sub(s.lastSampleAt) / 2)
-	current := make(map[*replica.Function]callTotals, len(s.lastTotals))
+	current := make(map[*replica.Function]*callTotals, len(s.lastTotals))
 	for _, f := range s.functions.All() {
 		current[f] = s.addDeltaEntry(f, midpoint)
 	}
@@ -64,20 +68,32 @@ func (s *sampler) sampleAll(now time.Time) {
 }
 
 // addDeltaEntry adds an entry if the function was called since the last sample, and returns its current totals.
-func (s *sampler) addDeltaEntry(f *replica.Function, sampledAt time.Time) (current callTotals) {
-	lastTotals := s.lastTotals[f]
-	current.calls, current.failedCalls = f.Calls.Totals()
-	if current.calls == lastTotals.calls {
-		return lastTotals
+func (s *sampler) addDeltaEntry(f *replica.Function, sampledAt time.Time) *callTotals {
+	delta, current := callsSince(s.lastTotals[f], &f.Calls)
+	if delta != nil {
+		s.addEntry(sampledAt, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: delta}})
 	}
-	for _, calls := range f.Calls.ByKind {
-		for _, class := range calls.Stats() {
-			current.durationSeconds += class.TotalSeconds
-		}
-	}
-	s.addEntry(sampledAt, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
-		Calls: uint32(current.calls - lastTotals.calls), Errors: uint32(current.failedCalls - lastTotals.failedCalls),
-		Seconds: float32(current.durationSeconds - lastTotals.durationSeconds),
-	}}})
 	return current
+}
+
+// callsSince returns the calls that were counted after previous was sampled, or nil if there are none, and the
+// current totals. nil totals stand for no calls.
+func callsSince(previous *callTotals, calls *counters.Function) (delta *wire.StatsCalls, current *callTotals) {
+	last, summary := cmp.Or(previous, &callTotals{}), calls.Summary()
+	if summary.Calls == last.calls {
+		return nil, previous
+	}
+	var durations histogram.Histogram
+	durations.Merge(last.durations)
+	for bucket, n := range summary.Durations {
+		durations[bucket] = n - durations[bucket]
+	}
+	delta = &wire.StatsCalls{
+		Calls: uint32(summary.Calls - last.calls), Errors: uint32(summary.FailedCalls - last.failedCalls),
+		Seconds: float32(summary.TotalSeconds - last.durationSeconds), Durations: durations.Encode(),
+	}
+	return delta, &callTotals{
+		calls: summary.Calls, failedCalls: summary.FailedCalls, durationSeconds: summary.TotalSeconds,
+		durations: summary.Durations.Encode(),
+	}
 }

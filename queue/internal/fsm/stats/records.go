@@ -17,7 +17,8 @@ import (
 // one record, for the data that belongs to no function.
 //
 // A function's history is kept for each Range (the last hour and the last week) as steps, each of which holds
-// the totals of one time interval. A page is a record with a fixed number of consecutive steps.
+// the totals of one time interval. A page is a record with a fixed number of consecutive steps, followed by
+// their histograms if there are any.
 const (
 	tableMeta byte = iota
 	tableFunctions
@@ -76,6 +77,7 @@ func (s *State) encodeRecord(key recordKey) (value []byte, exists bool) {
 	i, exists := f.findPage(pageRange, int64(key.pageNumber))
 	if exists {
 		value, _ = binary.Append(nil, binary.BigEndian, &f.pages[pageRange][i].steps)
+		value = append(value, s.histograms[key]...)
 	}
 	return value, exists
 }
@@ -101,9 +103,11 @@ func (s *State) Load(key, value []byte) error {
 		s.functions[f.GetName()], s.functionsByID[id] = f, f
 	default:
 		f, r, p := s.functionsByID[id], Range(key[0]-tablePages), &page{number: int64(binary.BigEndian.Uint32(key[5:]))}
-		if _, err := binary.Decode(value, binary.BigEndian, &p.steps); err != nil || f == nil || r >= numRanges {
+		size, err := binary.Decode(value, binary.BigEndian, &p.steps)
+		if err != nil || f == nil || r >= numRanges || !pageHistograms(value[size:]).isValid() {
 			return errMalformedRecord
 		}
+		s.setHistograms(f.pageKey(r, p.number), slices.Clone(value[size:]))
 		f.pages[r] = append(f.pages[r], p)
 		s.pageCount++
 	}

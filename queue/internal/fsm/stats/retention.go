@@ -10,7 +10,9 @@ import (
 const functionOverheadBytes = 512
 
 // MemoryBytes returns the approximate memory usage of the statistics.
-func (s *State) MemoryBytes() int64 {
+func (s *State) MemoryBytes() int64 { return s.bytesWithoutHistograms() + s.histogramBytes }
+
+func (s *State) bytesWithoutHistograms() int64 {
 	return int64(s.pageCount*pageBytes + len(s.functions)*functionOverheadBytes)
 }
 
@@ -25,9 +27,10 @@ func (s *State) dropExpiredPages(now int64) {
 	}
 }
 
-// shrinkToFit drops the oldest pages of all functions until the statistics use at most maxBytes.
+// shrinkToFit drops the oldest pages of all functions until the statistics use at most maxBytes, not
+// counting their histograms.
 func (s *State) shrinkToFit(maxBytes, now int64) {
-	for s.pageCount > 0 && s.MemoryBytes() > maxBytes {
+	for s.pageCount > 0 && s.bytesWithoutHistograms() > maxBytes {
 		oldestRange, oldestPageEndMs := Hour, int64(math.MaxInt64)
 		for r := range numRanges {
 			for _, f := range s.functions {
@@ -77,7 +80,9 @@ func (s *State) dropFunction(f *function) {
 // dropPages drops the oldest n pages.
 func (s *State) dropPages(f *function, r Range, n int) {
 	for _, p := range f.pages[r][:n] {
-		s.dirty[f.pageKey(r, p.number)] = true
+		key := f.pageKey(r, p.number)
+		s.setHistograms(key, nil)
+		s.dirty[key] = true
 	}
 	f.pages[r] = slices.Delete(f.pages[r], 0, n)
 	s.pageCount -= n

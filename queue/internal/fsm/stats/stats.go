@@ -20,7 +20,9 @@ import (
 )
 
 // Kind registers the statistics state machine. Its only command is a wire.StatsReport.
-var Kind = fsm.Kind{Number: 2, Name: "stats", Version: 1, New: func() fsm.KindState { return newState() }}
+var Kind = fsm.Kind{
+	Number: 2, Name: "stats", Version: VersionHistograms, New: func() fsm.KindState { return newState() },
+}
 
 const (
 	// maxTrackedSenders is the number of senders whose last sequence number is kept to detect duplicate
@@ -46,6 +48,9 @@ type State struct {
 	functionsByID map[uint32]*function
 	pageCount     int
 	dirty         map[recordKey]bool // records changed by the current command
+
+	histograms     map[recordKey]pageHistograms // by the key of their page; a page may have none
+	histogramBytes int64                        // memory used by histograms
 }
 
 // function holds the statistics of one function.
@@ -59,7 +64,10 @@ type function struct {
 }
 
 func newState() *State {
-	return &State{meta: newMeta(), functions: map[string]*function{}, functionsByID: map[uint32]*function{}}
+	return &State{
+		meta: newMeta(), functions: map[string]*function{}, functionsByID: map[uint32]*function{},
+		histograms: map[recordKey]pageHistograms{},
+	}
 }
 
 // newMeta returns empty global metadata. KeptFrom holds the retention cutoff of each range.
@@ -95,9 +103,18 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		for _, entry := range report.GetEntries() {
 			// The sender's clock may differ from the state machine's, so date the entry by subtracting its
 			// age (at most a week) from now.
-			s.applyEntry(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs()))
+			atMs := now - min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs())
+			s.applyEntry(report.GetSender(), entry, atMs)
+			if report.GetKeepHistograms() {
+				s.recordDurations(entry, atMs)
+			}
 			s.shrinkToFit(maxBytes, now)
 		}
+	}
+	if report.GetKeepHistograms() {
+		s.shrinkHistogramsToFit(maxBytes)
+	} else {
+		s.dropHistogramsOfDirtyPages() // see VersionHistograms
 	}
 	if report.GetSender() != s.meta.GetScaler() && HasScalerEntries(&report) {
 		result.Code = fsm.Stale

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +34,7 @@ type fixture struct {
 	entryIndex      uint64
 	nowMs, maxBytes int64
 	records         map[string][]byte
+	keepsHistograms bool // whether reports have version 2
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -50,6 +52,7 @@ func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result
 
 func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
 	report.Room = fx.maxBytes // the memory limit for all statistics
+	report.KeepHistograms = fx.keepsHistograms
 	body, err := proto.Marshal(report)
 	if err != nil {
 		fx.t.Fatal(err)
@@ -175,24 +178,33 @@ func TestStepsMatchEventModel(t *testing.T) {
 	}
 }
 
+// applyRandomReport applies the same random report, which may have extreme values, to each fixture.
+func applyRandomReport(random *rand.Rand, fixtures ...*fixture) *wire.StatsEntry {
+	name := fmt.Sprint(random.IntN(6))
+	entry := []*wire.StatsEntry{
+		termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), replicaCountEntry(name, 0),
+		replicaCountEntry(name, 2),
+		replicaCountEntry(name, math.MaxUint32),
+		callsEntry(name, math.MaxUint32, float32(math.NaN())), timedCallsEntry(name, time.Second/2),
+		wakeEntry(name, 0.25), wakeEntry(name, float32(math.Inf(1))), {},
+	}[random.IntN(11)]
+	// AtMs counts from the report's NowMs, which is 0 here: from two minutes ago to one second in the
+	// future.
+	entry.AtMs = 1000 - random.Int64N(2*minuteMs)
+	sender, gapMs, maxBytes := random.Uint64N(2), random.Int64N(hourMs), random.Int64N(60)*pageBytes
+	for _, fx := range fixtures {
+		fx.nowMs, fx.maxBytes = fx.nowMs+gapMs, maxBytes
+		fx.report(sender, entry)
+	}
+	return entry
+}
+
 func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 	random, a, b := rand.New(rand.NewPCG(7, 7)), newFixture(t), newFixture(t)
 	for i := range 1500 {
-		name := fmt.Sprint(random.IntN(6))
-		entry := []*wire.StatsEntry{
-			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), replicaCountEntry(name, 0),
-			replicaCountEntry(name, 2),
-			replicaCountEntry(name, math.MaxUint32),
-			callsEntry(name, math.MaxUint32, float32(math.NaN())), callsEntry(name, 1, 0.5), {},
-		}[random.IntN(9)]
-		// AtMs counts from the report's NowMs, which is 0 here: from two minutes ago to one second in the
-		// future.
-		entry.AtMs = 1000 - random.Int64N(2*minuteMs)
-		sender, gapMs, maxBytes := random.Uint64N(2), random.Int64N(hourMs), random.Int64N(60)*pageBytes
-		for _, fx := range []*fixture{a, b} {
-			fx.nowMs, fx.maxBytes = fx.nowMs+gapMs, maxBytes
-			fx.report(sender, entry)
-		}
+		a.keepsHistograms = random.IntN(4) > 0
+		b.keepsHistograms = a.keepsHistograms
+		entry := applyRandomReport(random, a, b)
 		*b.State = *b.reloadState()
 		if !reflect.DeepEqual(a.records, b.records) || a.MemoryBytes() != b.MemoryBytes() {
 			t.Fatalf("the nodes differ after entry %d: %v", i, entry)
