@@ -192,7 +192,7 @@ func (s *stack) checkJSON(source, path string, value any) {
 	}
 }
 
-// waitAndProbe polls GET path until the body contains text, and then probes it.
+// waitAndProbe polls GET path until the body contains all wantTexts, and then probes it.
 func (s *stack) waitAndProbe(path string, wantTexts ...string) {
 	s.t.Helper()
 	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+strings.Join(wantTexts, " and "), func() error {

@@ -22,7 +22,9 @@ func TestBucketBounds(t *testing.T) {
 			t.Errorf("%v is estimated as %v, and 1ns more as %v", bound, estimate(bucket), estimate(bucket+1))
 		}
 	}
-	for d, want := range map[time.Duration]int{math.MinInt64: 0, 0: 0, Max: NumBuckets - 2, math.MaxInt64: NumBuckets - 1} {
+	for d, want := range map[time.Duration]int{
+		math.MinInt64: 0, 0: 0, Max: NumBuckets - 2, math.MaxInt64: NumBuckets - 1,
+	} {
 		if got := BucketOf(d); got != want {
 			t.Errorf("BucketOf(%v) = %d, want %d", d, got, want)
 		}
