@@ -91,7 +91,7 @@ func CheckFile(content []byte) (*Report, error) {
 		root := document.Content[0]
 		hasContent = hasContent || root.Tag != "!!null"
 		switch {
-		case mappingValue(root, "functions") != nil && mappingValue(root, "apiVersion") == nil:
+		case isLocalManifest(root):
 			return nil, ErrLocalManifest
 		case isHelmValues(root):
 			r.FileKind = "values of the chart"
@@ -106,6 +106,14 @@ func CheckFile(content []byte) (*Report, error) {
 			}
 		}
 	}
+}
+
+// isLocalManifest reports whether a document declares functions, jobs or processes. In the chart's values, jobs is
+// a boolean.
+func isLocalManifest(root *yaml.Node) bool {
+	jobs := mappingValue(root, "jobs")
+	return mappingValue(root, "apiVersion") == nil && (mappingValue(root, "functions") != nil ||
+		mappingValue(root, "processes") != nil || jobs != nil && jobs.Kind == yaml.MappingNode)
 }
 
 // mappingValue returns the value of a key, or nil if n is not a mapping or lacks the key.

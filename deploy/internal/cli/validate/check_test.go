@@ -84,8 +84,10 @@ global: {x: 1}
 			t.Errorf("%s: %d findings, expected %d:\n%s", wantFileKind, len(got), len(c.wantFindings), strings.Join(got, "\n"))
 		}
 	}
-	if _, err := CheckFile([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
-		t.Errorf("a local manifest: %v", err)
+	for _, section := range []string{"functions", "jobs", "processes"} {
+		if _, err := CheckFile([]byte(section + ": {abc: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
+			t.Errorf("a local manifest with only %s: %v", section, err)
+		}
 	}
 	if _, err := CheckFile([]byte("a: [")); err == nil {
 		t.Error("invalid YAML was accepted")
