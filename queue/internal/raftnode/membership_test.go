@@ -177,6 +177,10 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.waitForAdmission()
+	// The advice quotes the cluster ID of whichever peer responds first, and a follower may not have applied it yet.
+	for _, n := range c.nodes {
+		eventually(t, n.Name()+" to know the cluster ID", func() bool { return n.clusterID() == "the-cluster" })
+	}
 	originalConfigs := c.configs
 
 	nonMember := c.startJoiningNode("queue-9")
