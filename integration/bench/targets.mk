@@ -5,7 +5,7 @@ bench_test = cd integration && SLIMFAAS_BIN=$(CURDIR)/bin go test -tags bench -c
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
 AGAINST := $(if $(BASE),-against $(BASE_BIN))
 
-bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/development/testing.md)
+bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/reference/benchmarks.md)
 bench-queue: build $(BASE_BIN) ## the queue against JetStream, or BASE=REF: LENGTH=3s of an interval, ROUNDS=5
 	@$(bench_test) -timeout 20m -run '^TestBenchQueue' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
