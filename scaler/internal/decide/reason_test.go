@@ -1,0 +1,42 @@
+package decide_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+)
+
+// The first two reasons are spelled out because programs of earlier releases compare them.
+func TestReasonAndNextStep(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		edit                 func(*decide.Function)
+		wantReason, wantNext string
+	}{
+		"asleep": {nil, "it sleeps: nobody calls it", "wakes on the next call, wake request or scheduled wake-up"},
+		"idle": {
+			func(f *decide.Function) { f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(time.Second) },
+			"it was active within its idle time", "sleeps at 2026-03-10T12:00:09Z unless it is called",
+		},
+		"only a stream is open": {
+			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 1, 1, 1 },
+			"an open stream or WebSocket keeps it awake",
+			"sleeps 10s after the last stream or WebSocket closes; " +
+				"close the client, or set SlimFaas/StreamIdleTimeout to close idle streams",
+		},
+		"a stream and another call": {
+			func(f *decide.Function) {
+				f.RequestedReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 2, 2, 1
+				f.Spec.ReplicasMin, f.Spec.TimeoutSecondBeforeSetReplicasMin = 1, 300
+			},
+			"calls are in progress", "scales down to 1 after 5m without activity",
+		},
+	} {
+		f := newFunction("hello", test.edit)
+		d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f)
+		if d.Reason != test.wantReason || d.WhatWouldChangeIt != test.wantNext {
+			t.Errorf("%s: got %q and %q, want %q and %q", name, d.Reason, d.WhatWouldChangeIt, test.wantReason, test.wantNext)
+		}
+	}
+}
