@@ -19,9 +19,13 @@ func joinNames(names []string) string {
 	return strings.Join(names[:lastIndex], ", ") + " and " + names[lastIndex]
 }
 
-// formatDuration formats a duration in whole minutes or seconds, as in "5m" or "53s".
+// formatDuration formats a duration in one unit, as in "53s", "5m" or "12d".
 func formatDuration(d time.Duration) string {
 	switch {
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%.0fd", d.Hours()/24)
+	case d >= 2*time.Hour:
+		return fmt.Sprintf("%.0fh", d.Hours())
 	case d >= 90*time.Second:
 		return fmt.Sprintf("%.0fm", d.Minutes())
 	case d >= time.Second:
@@ -39,6 +43,16 @@ func formatDetail(prefix, detail string) string {
 		return ""
 	case len(detail) > maxBytes:
 		return prefix + strings.ToValidUTF8(detail[:maxBytes], "") + " …"
+	case strings.HasSuffix(detail, "?"):
+		return prefix + detail
 	}
 	return prefix + strings.TrimRight(detail, ". \n") + "."
+}
+
+// pluralize returns n followed by noun, in the plural unless n is 1.
+func pluralize(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -1,6 +1,7 @@
 // Package health detects health issues, such as a crashing function or a queue without a leader. Find is a
 // pure function from the observed state and the time to a list of issues, each with a description and a
-// remedy. The dashboard, the CLI and the metrics all show its results.
+// remedy. The dashboard, the CLI and the metrics all show its results. Diagnose extends them with the
+// checks that only `slimfaas doctor` makes.
 package health
 
 import (

@@ -85,6 +85,8 @@ type Options struct {
 	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
 	// are reported.
 	HealthIssues func(ctx context.Context) (issues []health.Issue, ok bool)
+	// Diagnose runs the checks of `slimfaas doctor`. If it is nil, none are reported.
+	Diagnose func(ctx context.Context) []health.Check
 	// FunctionSummaries returns what the latest call of HealthIssues found out about functions. It may be nil.
 	FunctionSummaries func() map[string]dashboard.FunctionSummary
 	// OperatorRoutesOnPublic serves the operator routes on the public listener too.

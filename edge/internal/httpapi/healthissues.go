@@ -14,10 +14,15 @@ import (
 const healthCheckTimeout = 3 * time.Second
 
 // addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
-// if the request has the query parameter "troubles" and the caller may use the operator routes.
+// if the request has the query parameter "troubles" and the caller may use the operator routes. With the parameter "checks" too, it adds the checks
+// of `slimfaas doctor` instead. An older edge ignores that parameter, and so still reports its issues.
 func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *RequestInfo) {
 	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
 		!r.URL.Query().Has("troubles") {
+		return
+	}
+	if a.Diagnose != nil && r.URL.Query().Has("checks") {
+		response.Checks = a.Diagnose(r.Context())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)

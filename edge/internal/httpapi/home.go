@@ -20,6 +20,7 @@ type homeResponse struct {
 	Functions []homeFunction `json:"Functions"`
 	Links     []homeLink     `json:"Links"`
 	Issues    []health.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
+	Checks    []health.Check `json:"Checks,omitzero"`   // only for operators who pass ?troubles&checks
 	// NowUnixMs is the edge's time, to which SleepsAt relates. It is set together with Issues.
 	NowUnixMs int64 `json:"Now,omitempty"`
 }

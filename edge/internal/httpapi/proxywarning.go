@@ -16,18 +16,26 @@ import (
 // A proxy sends such headers with every request, so checking some requests is enough. identifyCaller skips
 // the check when it has cached the connection's caller, which keeps the cost off most requests.
 type untrustedProxyWarner struct {
-	log       *slog.Logger
-	hasWarned atomic.Bool
+	log         *slog.Logger
+	firstSender atomic.Pointer[string] // nil until the warning is logged
 }
 
 func (u *untrustedProxyWarner) warnIfForwardedByUntrusted(r *http.Request, caller *access.Caller) {
-	if u.hasWarned.Load() || caller.ViaTrustedProxy || u.log == nil {
+	if u.firstSender.Load() != nil || caller.ViaTrustedProxy || u.log == nil {
 		return
 	}
 	for name := range r.Header {
-		if header.IsForwardingHeader(name) && u.hasWarned.CompareAndSwap(false, true) {
+		if header.IsForwardingHeader(name) && u.firstSender.CompareAndSwap(nil, new(caller.Addr.String())) {
 			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
 				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
 		}
 	}
+}
+
+// UntrustedProxy returns the first address whose forwarding headers were ignored, or "" if there is none.
+func (a *API) UntrustedProxy() string {
+	if address := a.proxyWarner.firstSender.Load(); address != nil {
+		return *address
+	}
+	return ""
 }

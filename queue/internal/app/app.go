@@ -190,6 +190,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
+		ProcessStatus: a.processStatus,
 	})
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)

@@ -158,7 +158,9 @@ type Config struct {
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
 	// ClusterClient.StreamLog.
 	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
-	Log     *slog.Logger
+	// ProcessStatus returns what this node reports to `slimfaas doctor`.
+	ProcessStatus func() *wire.ProcessStatus
+	Log           *slog.Logger
 }
 
 // Server implements the RPC services of one node, except for the AdminService.

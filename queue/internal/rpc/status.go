@@ -143,9 +143,12 @@ func (s *Server) Heartbeat(
 
 // Cluster returns the members and the leader as this node knows them. It needs no leader.
 func (s *Server) Cluster(
-	context.Context, *connect.Request[wire.ClusterRequest],
+	_ context.Context, r *connect.Request[wire.ClusterRequest],
 ) (*connect.Response[wire.ClusterResponse], error) {
 	cluster := s.config.Node.Cluster()
 	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.InstallationID() })
+	if r.Msg.GetWithStatus() {
+		cluster.Status = s.config.ProcessStatus()
+	}
 	return connect.NewResponse(cluster), nil
 }

@@ -32,7 +32,7 @@ type explainRequest struct {
 
 func (a *App) onExplain(msg []byte, reply string) {
 	request := &wire.ExplainRequest{}
-	if a.controller.Epoch() == 0 || !a.decodeMessage(wire.SubjectExplain, msg, request) {
+	if !a.decodeMessage(wire.SubjectExplain, msg, request) || a.controller.Epoch() == 0 && !request.GetWithStatus() {
 		return
 	}
 	select {
@@ -56,12 +56,16 @@ func (a *App) runExplainWorker(ctx context.Context) error {
 }
 
 // handleExplain responds to one request on the bus's explain subject. Besides explanations of functions and
-// jobs, that subject carries PromQL queries, requests for the sample store's statistics, restarts and pause
-// checks.
+// jobs, that subject carries PromQL queries, requests for the sample store's statistics, restarts, pause
+// checks and requests for the status.
 func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	ctx, cancel := context.WithDeadline(ctx, pending.deadline)
 	defer cancel()
 	if ctx.Err() != nil {
+		return
+	}
+	if pending.request.GetWithStatus() {
+		a.respondWithStatus(pending.replySubject)
 		return
 	}
 	response := &wire.ExplainResponse{}

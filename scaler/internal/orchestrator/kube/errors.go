@@ -48,14 +48,18 @@ func (s *watchSession) logWatchForbidden(r watchedResource) {
 }
 
 // logMissingPermission logs a missing permission with its impact and the RBAC rule that grants it. It logs
-// once per resource and namespace.
+// once per resource and namespace. MissingPermissions lists the permission until it is cleared.
 func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact string) {
 	roleKind, scope := "Role", namespace
 	if namespace == "" {
 		roleKind, scope = "ClusterRole", "all namespaces"
 	}
-	key := resource + " " + namespace
+	key := permissionKey(resource, namespace)
+	rule := fmt.Sprintf("{apiGroups: [%q], resources: [%q], verbs: [%s]}", group, resource, verbs)
 	d.mu.Lock()
+	d.missingPermissions[key] = orchestrator.MissingPermission{
+		Resource: resource, Namespace: namespace, Impact: impact, Rule: rule,
+	}
 	alreadyLogged := d.loggedMissingPermissions[key]
 	d.loggedMissingPermissions[key] = true
 	d.mu.Unlock()
@@ -63,6 +67,5 @@ func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact 
 		return
 	}
 	d.log.Error("a permission is missing", "resource", resource, "namespace", scope, "costs", impact,
-		"add to the "+roleKind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}",
-			group, resource, verbs))
+		"add to the "+roleKind+" of the scaler", "- "+rule)
 }

@@ -288,6 +288,9 @@ func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (
 }
 
 func (c *leaseClient) logIfForbidden(err error) error {
+	if err == nil {
+		c.clearMissingPermission("leases", c.ownNamespace)
+	}
 	if isForbidden(err) {
 		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update",
 			"no scaler leads: nothing is put to sleep, and queued calls wake no function")

@@ -103,6 +103,8 @@ func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
 				"or see kubectl -n %s describe statefulset %s", r.namespace, r.name)
 		case err != nil:
 			continue
+		default:
+			s.clearMissingPermission("events", r.namespace)
 		}
 		s.mu.Lock()
 		if s.cluster.podCreateErrors[r] != reason {

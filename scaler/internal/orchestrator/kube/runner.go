@@ -46,6 +46,7 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return wrapErr(d.classifyStartError(err, definition.Namespace))
 	}
+	d.clearMissingPermission("jobs", definition.Namespace)
 	s.waitForJobInCache(ctx, request.Name)
 	return nil
 }

@@ -106,6 +106,7 @@ func (d *Driver) setReplicas(
 		resourceVersion, err := d.patchScale(ctx, o, replicas)
 		switch {
 		case err == nil:
+			d.clearMissingPermission(resourceName(o.kind)+"/scale", o.namespace)
 			scaled := d.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
 				d.rememberScaledToZero(o)

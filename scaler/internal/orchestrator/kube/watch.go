@@ -310,6 +310,7 @@ func (s *watchSession) startInformers(
 		case r.isRequired:
 			s.forbiddenSince[r.namespace] = time.Time{}
 		}
+		s.clearMissingPermission(r.resource, r.namespace)
 		hasSynced, err := s.startInformer(ctx, wg, informerSpec{r.resourceClient, r.exampleObject, r.trim}, s.abort,
 			func(o any) { s.applyChange(func() []workloadRef { return r.put(s, o) }) },
 			func(namespace, name string) {

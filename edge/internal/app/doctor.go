@@ -1,0 +1,29 @@
+package app
+
+import (
+	"github.com/slimfaas/slimfaas/edge/internal/doctor"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func (a *App) newDoctor() *doctor.Doctor {
+	return &doctor.Doctor{
+		OwnStatus: a.processStatus, Issues: a.healthChecker.Issues, Functions: a.functions, Queue: a.queueClient,
+		Bus: a.bus, LeadingScaler: func() string { return a.tableDigest().GetLeader() },
+	}
+}
+
+// processStatus returns what this edge reports to `slimfaas doctor`.
+func (a *App) processStatus() *wire.ProcessStatus {
+	options := a.options
+	status, workerAddress := procstatus.New(options.Name, a.tlsFiles, a.publicCert), options.webSocketAddress()
+	status.Access = &wire.AccessSettings{
+		LoopbackOnly: serve.IsLoopbackAddr(options.Listen.PublicAddress) &&
+			(workerAddress == "" || serve.IsLoopbackAddr(workerAddress)),
+		HasApiKeys: a.callerKeys != nil, PublicData: a.dataIsPublic,
+		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
+		HasTrustedProxies: len(options.AccessRules.TrustedProxies) > 0, UntrustedProxy: a.api.UntrustedProxy(),
+	}
+	return status
+}

@@ -1,0 +1,203 @@
+// Package doctor collects the status of every edge, queue node and scaler for `slimfaas doctor`, and passes it
+// to the rules in package health.
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// stepTimeout limits each request to other programs. At most two are made in sequence.
+	stepTimeout = 2 * time.Second
+	// issuesTimeout exceeds the health checker's own timeout for the queue.
+	issuesTimeout = 3 * time.Second
+	// minReplyWait gives processes that the queue does not list, such as a standby scaler on Kubernetes, time to
+	// reply.
+	minReplyWait = 200 * time.Millisecond
+	// maxReplies limits the replies to one request on the bus.
+	maxReplies = 1024
+)
+
+// Doctor examines the installation that an edge belongs to. All fields are required.
+type Doctor struct {
+	OwnStatus func() *wire.ProcessStatus
+	// Issues returns the health issues that the dashboard shows.
+	Issues func(context.Context) (issues []health.Issue, ok bool)
+	// LeadingScaler returns the name of the leading scaler, or "" if none is known.
+	LeadingScaler func() string
+	Functions     *replica.Set
+	Queue         *queueclient.Client
+	Bus           *nc.Bus
+}
+
+// Diagnose runs all checks. It returns within about 4 seconds, even if other programs do not respond.
+func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
+	in := &health.Installation{LeadingScaler: d.LeadingScaler()}
+	own := d.OwnStatus()
+	var edges, nodes, scalers []health.Process
+	var requests sync.WaitGroup
+	requests.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, issuesTimeout)
+		defer cancel()
+		issues, ok := d.Issues(ctx)
+		in.Issues, in.IssuesUnknown = issues, !ok
+	})
+	requests.Go(func() { nodes, in.QueueLeader = d.queryQueueNodes(ctx) })
+	edgeNames, scalerNames, err := d.listSessions(ctx)
+	in.SessionsUnknown = err != nil
+	edgeNames = slices.DeleteFunc(edgeNames, func(name string) bool { return name == own.GetName() })
+	if in.LeadingScaler != "" && !slices.Contains(scalerNames, in.LeadingScaler) {
+		scalerNames = append(scalerNames, in.LeadingScaler)
+	}
+	requests.Go(func() {
+		request := &wire.AttemptsAsk{Edge: own.GetName(), WithStatus: true}
+		edges = d.queryBus(ctx, health.Edge, edgeNames, wire.SubjectAttempts, request, &wire.Attempts{})
+	})
+	requests.Go(func() {
+		request := &wire.ExplainRequest{WithStatus: true}
+		scalers = d.queryBus(ctx, health.Scaler, scalerNames, wire.SubjectExplain, request, &wire.ExplainResponse{})
+	})
+	requests.Wait()
+
+	in.Processes = slices.Concat([]health.Process{{Program: health.Edge, Name: own.GetName(), Status: own}},
+		edges, nodes, scalers)
+	slices.SortFunc(in.Processes, func(a, b health.Process) int {
+		return cmp.Or(cmp.Compare(a.Program, b.Program), cmp.Compare(a.Name, b.Name))
+	})
+	for _, f := range d.Functions.All() {
+		in.FunctionCount++
+		if f.Record().GetWanted() > 0 || len(f.UsableReplicas()) > 0 {
+			in.AwakeFunctions++
+		}
+	}
+	return health.Diagnose(in, time.Now())
+}
+
+// listSessions returns the names of the edges and scalers that have a live session with the queue.
+func (d *Doctor) listSessions(ctx context.Context) (edges, scalers []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	state, err := d.Queue.Facts(ctx)
+	for _, session := range state.GetSessions() {
+		switch {
+		case session.GetVanished() || session.GetEndedUnixMs() != 0:
+		case session.GetKind() == wire.SessionKind_SESSION_KIND_EDGE:
+			edges = append(edges, session.GetName())
+		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER:
+			scalers = append(scalers, session.GetName())
+		}
+	}
+	return edges, scalers, err
+}
+
+func (d *Doctor) queryQueueNodes(ctx context.Context) (nodes []health.Process, leader string) {
+	sentAt := time.Now()
+	var members []string
+	d.Queue.DescribeNodes(ctx, func(response *wire.ClusterResponse) {
+		node := newProcess(health.QueueNode, response.GetStatus(), sentAt, time.Now())
+		node.Name = response.GetNode()
+		nodes, leader = append(nodes, node), cmp.Or(leader, response.GetLeader())
+		for _, member := range response.GetMembers() {
+			members = append(members, member.GetName())
+		}
+	})
+	return addMissing(nodes, health.QueueNode, members), leader
+}
+
+// statusReply is a reply on the bus that may carry a status.
+type statusReply interface {
+	proto.Message
+	GetStatus() *wire.ProcessStatus
+}
+
+// queryBus asks all processes of a program for their status, and waits until the expected ones have replied or
+// stepTimeout has passed. It decodes each reply into reply.
+func (d *Doctor) queryBus(
+	ctx context.Context, program health.Program, expected []string, subject string, request proto.Message,
+	reply statusReply,
+) (processes []health.Process) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	sentAt, replies := time.Now(), make(chan health.Process, maxReplies)
+	stop, err := d.Bus.RequestStream(subject, request, func(data []byte, err error) {
+		if err != nil {
+			cancel()
+			return
+		}
+		if proto.Unmarshal(data, reply) != nil {
+			return
+		}
+		select {
+		case replies <- newProcess(program, reply.GetStatus(), sentAt, time.Now()):
+		default:
+		}
+	})
+	if err != nil {
+		return addMissing(nil, program, expected)
+	}
+	defer stop()
+	minWait := time.After(minReplyWait)
+	for len(processes) < maxReplies && ctx.Err() == nil {
+		select {
+		case p := <-replies:
+			processes = append(processes, p)
+		case <-minWait:
+			minWait = nil
+		case <-ctx.Done():
+		}
+		// If nobody is missing, addMissing adds nothing.
+		if minWait == nil && len(replies) == 0 && len(addMissing(processes, program, expected)) == len(processes) {
+			break
+		}
+	}
+	return addMissing(processes, program, expected)
+}
+
+// newProcess describes a process whose reply to a request from sentAt arrived at receivedAt. status is nil for
+// an older release. The process read its clock between the two times, so a slow reply never looks like skew.
+func newProcess(program health.Program, status *wire.ProcessStatus, sentAt, receivedAt time.Time) health.Process {
+	p := health.Process{Program: program, Name: status.GetName(), Status: status, IsOlder: status == nil}
+	if status != nil {
+		clock := time.UnixMilli(status.GetNowUnixMs())
+		p.ClockOffset = min(clock.Sub(sentAt), 0) + max(clock.Sub(receivedAt), 0)
+	}
+	return p
+}
+
+// addMissing returns a copy of replied with an entry for each expected process that has not replied. Replies of
+// older releases carry no name, so each is taken to be from one of those. They get the missing names only if
+// the numbers match.
+func addMissing(replied []health.Process, program health.Program, expected []string) []health.Process {
+	missing := slices.Compact(slices.Sorted(slices.Values(expected)))
+	unnamedCount := 0
+	var processes []health.Process
+	for _, p := range replied {
+		if p.Name == "" {
+			unnamedCount++
+			continue
+		}
+		processes = append(processes, p)
+		missing = slices.DeleteFunc(missing, func(name string) bool { return name == p.Name })
+	}
+	if unnamedCount != len(missing) {
+		for range unnamedCount {
+			processes = append(processes, health.Process{Program: program, Name: "an unnamed " + string(program), IsOlder: true})
+		}
+	}
+	for _, name := range missing {
+		processes = append(processes, health.Process{Program: program, Name: name, IsOlder: unnamedCount == len(missing)})
+	}
+	return processes
+}

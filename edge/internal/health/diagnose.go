@@ -1,0 +1,217 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// The kinds of issue that only Diagnose reports. They never reach the dashboard, `slimfaas ls` or the metrics.
+const (
+	VersionMismatch     Kind = "version-mismatch"
+	IgnoredAnnotation   Kind = "ignored-annotation"
+	DiskFilling         Kind = "disk-filling"
+	DiskFull            Kind = "disk-full"
+	CertificateExpiring Kind = "certificate-expiring"
+	CertificateExpired  Kind = "certificate-expired"
+	MissingPermission   Kind = "missing-permission"
+	PublicData          Kind = "public-data"
+	OpenWorkers         Kind = "open-workers"
+	NoAPIKeys           Kind = "no-api-keys"
+	NoTrustedProxy      Kind = "no-trusted-proxy"
+)
+
+// Program is one of the programs of SlimFaas, as named in messages.
+type Program string
+
+// The programs.
+const (
+	Edge      Program = "edge"
+	QueueNode Program = "queue node"
+	Scaler    Program = "scaler"
+)
+
+// Process is an edge, queue node or scaler, and its response to a request for its status.
+type Process struct {
+	Program Program
+	Name    string
+	// Status is nil if the process did not respond, or if it IsOlder.
+	Status *wire.ProcessStatus
+	// IsOlder is true if it responded without a status, as releases before `slimfaas doctor` do.
+	IsOlder bool
+	// ClockOffset is how far its clock is at least ahead of the local clock, or negative if it is behind.
+	ClockOffset time.Duration
+}
+
+// Installation is the observed state that Diagnose examines.
+type Installation struct {
+	// Issues is the result of Find. IssuesUnknown is true if there is none.
+	Issues        []Issue
+	IssuesUnknown bool
+
+	Processes []Process
+	// SessionsUnknown is true if the queue could not list the edges and scalers, so Processes may lack some.
+	SessionsUnknown bool
+
+	QueueLeader, LeadingScaler    string
+	FunctionCount, AwakeFunctions int
+}
+
+// Check is the result of one of the checks of `slimfaas doctor`.
+type Check struct {
+	Name string `json:"Name"`
+	// Summary says in a few words what was found to be in order. It applies only if there are no Issues.
+	Summary string `json:"Summary"`
+	// Unchecked has a sentence for each part of the check that could not be made.
+	Unchecked []string `json:"Unchecked,omitempty"`
+	Issues    []Issue  `json:"Troubles,omitempty"`
+}
+
+// checks lists the checks in the order of display. Each includes the issues of Find that have one of its kinds,
+// and adds the result of its function.
+var checks = []struct {
+	name  string
+	kinds []Kind
+	run   func(*Installation, time.Time) Check
+}{
+	{"versions", nil, checkVersions},
+	{"queue", []Kind{FunctionTableNotSynced, NoQueueLeader, NodeDown}, checkQueue},
+	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
+	{"functions", []Kind{Crashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
+	{"async calls", []Kind{DeadLetters}, checkStoredState("no dead letters")},
+	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
+	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},
+	{"disk", []Kind{StoreFull}, checkDisks},
+	{"clocks", []Kind{ClockSkew}, checkClocks},
+	{"certificates", nil, checkCertificates},
+	{"permissions", nil, checkPermissions},
+	{"security", nil, checkSecurity},
+}
+
+// Diagnose runs the checks of `slimfaas doctor`. They cover all issues of Find, and add those that need each
+// process's status.
+func Diagnose(in *Installation, now time.Time) []Check {
+	var results []Check
+	for _, check := range checks {
+		result := check.run(in, now)
+		result.Name = check.name
+		if in.IssuesUnknown && check.kinds != nil {
+			result.Unchecked = append(result.Unchecked, "The edge's health check did not finish in time.")
+		}
+		found := slices.DeleteFunc(slices.Clone(in.Issues), func(i Issue) bool { return !slices.Contains(check.kinds, i.Kind) })
+		result.Issues = append(found, result.Issues...)
+		results = append(results, result)
+	}
+	return results
+}
+
+func (in *Installation) hasIssue(kind Kind) bool {
+	return slices.ContainsFunc(in.Issues, func(issue Issue) bool { return issue.Kind == kind })
+}
+
+// reporting returns the processes of the given programs that reported a status, and sentences about those
+// that did not.
+func (in *Installation) reporting(programs ...Program) (processes []Process, unchecked []string) {
+	var older, silent []string
+	for _, program := range programs {
+		count := 0
+		for _, p := range in.Processes {
+			if p.Program != program {
+				continue
+			}
+			count++
+			switch {
+			case p.Status != nil:
+				processes = append(processes, p)
+			case p.IsOlder:
+				older = append(older, p.Name)
+			default:
+				silent = append(silent, p.Name)
+			}
+		}
+		if count == 0 {
+			silent = append(silent, "any "+string(program))
+		}
+	}
+	if len(silent) > 0 {
+		unchecked = append(unchecked, fmt.Sprintf("No response from %s.", joinNames(silent)))
+	}
+	if len(older) > 0 {
+		unchecked = append(unchecked, fmt.Sprintf("The release of %s is too old to report this.", joinNames(older)))
+	}
+	if in.SessionsUnknown && (slices.Contains(programs, Edge) || slices.Contains(programs, Scaler)) {
+		unchecked = append(unchecked, "The queue could not list the edges and scalers, so some may be missing.")
+	}
+	return processes, unchecked
+}
+
+func checkQueue(in *Installation, _ time.Time) Check {
+	responding, total := 0, 0
+	for _, p := range in.Processes {
+		if p.Program != QueueNode {
+			continue
+		}
+		total++
+		if p.Status != nil || p.IsOlder {
+			responding++
+		}
+	}
+	check := Check{Summary: fmt.Sprintf("%d of %s up, leader %s", responding, pluralize(total, "node"),
+		cmp.Or(in.QueueLeader, "unknown"))}
+	// The edge's own view may be more recent than that of Find, or show a fault between it and a node.
+	if (responding < total || in.QueueLeader == "") && !in.hasIssue(NodeDown) && !in.hasIssue(NoQueueLeader) {
+		check.Unchecked = []string{"The edge could not reach every queue node, or an election is in progress."}
+	}
+	return check
+}
+
+func checkScaler(in *Installation, _ time.Time) Check {
+	check := Check{Summary: "leader " + cmp.Or(in.LeadingScaler, "unknown")}
+	if !in.hasIssue(NoLeadingScaler) && !slices.ContainsFunc(in.Processes, func(p Process) bool {
+		return p.Program == Scaler && (p.IsOlder || p.Status != nil && p.Name == in.LeadingScaler)
+	}) {
+		check.Unchecked = []string{"The leading scaler did not respond."}
+	}
+	return check
+}
+
+func checkFunctions(in *Installation, _ time.Time) Check {
+	check := Check{Summary: fmt.Sprintf("%d of %d awake", in.AwakeFunctions, in.FunctionCount)}
+	if in.AwakeFunctions < in.FunctionCount {
+		check.Summary += " (sleeping functions are not started to test them)"
+	}
+	if in.hasIssue(FunctionTableNotSynced) || in.hasIssue(NoLeadingScaler) {
+		check.Unchecked = []string{"The edge has no current state of the replicas from a leading scaler."}
+	}
+	return check
+}
+
+// checkStoredState returns a check whose issues all come from the queue's leader.
+func checkStoredState(summary string) func(*Installation, time.Time) Check {
+	return func(in *Installation, _ time.Time) Check {
+		check := Check{Summary: summary}
+		if in.SessionsUnknown || in.hasIssue(NoQueueLeader) {
+			check.Unchecked = []string{"The queue's leader did not respond."}
+		}
+		return check
+	}
+}
+
+// nameGroups collects the names of processes that share a finding, and remembers the order of the findings.
+type nameGroups[K comparable] struct {
+	keys  []K
+	names map[K][]string
+}
+
+func (g *nameGroups[K]) add(key K, name string) {
+	if g.names == nil {
+		g.names = map[K][]string{}
+	}
+	if g.names[key] == nil {
+		g.keys = append(g.keys, key)
+	}
+	g.names[key] = append(g.names[key], name)
+}

@@ -1,0 +1,66 @@
+package app
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// maxReportedPermissions and maxWarningBytes keep a status within wire.MaxBusMessage.
+	maxReportedPermissions = 50
+	maxWarningBytes        = wire.MaxBusMessage / 2
+)
+
+// respondWithStatus sends what this scaler reports to `slimfaas doctor`.
+func (a *App) respondWithStatus(replySubject string) {
+	status := procstatus.New(a.Name, a.tls, nil)
+	if reporter, ok := a.Orchestrator.(orchestrator.PermissionReporter); ok {
+		status.UsesRbac = true
+		missing := reporter.MissingPermissions()
+		for _, p := range missing[:min(len(missing), maxReportedPermissions)] {
+			status.MissingPermissions = append(status.MissingPermissions, &wire.MissingPermission{
+				Resource: p.Resource, Namespace: p.Namespace, Impact: p.Impact, Rule: p.Rule,
+			})
+		}
+	}
+	if workloads := a.workloads.Snapshot(); workloads.Synced && a.controller.Epoch() > 0 {
+		byFunction := map[string][]string{}
+		for name, f := range workloads.Functions {
+			byFunction[name] = f.Warnings
+		}
+		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
+	}
+	if err := a.bus.Respond(replySubject, &wire.ExplainResponse{Status: status}); err != nil {
+		a.Log.Debug("status not sent", "err", err)
+	}
+}
+
+// listConfigWarnings lists the warnings in order of name, and only counts those beyond maxWarningBytes.
+func listConfigWarnings(byFunction, byJob map[string][]string) *wire.ConfigWarnings {
+	list, size := &wire.ConfigWarnings{}, 0
+	add := func(warning *wire.ConfigWarning) {
+		size += proto.Size(warning)
+		if size > maxWarningBytes {
+			list.Omitted++
+			return
+		}
+		list.Warnings = append(list.Warnings, warning)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byFunction)) {
+		for _, text := range byFunction[name] {
+			add(&wire.ConfigWarning{Function: name, Text: text})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byJob)) {
+		for _, text := range byJob[name] {
+			add(&wire.ConfigWarning{Job: name, Text: text})
+		}
+	}
+	return list
+}

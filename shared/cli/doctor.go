@@ -1,0 +1,177 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/obs"
+)
+
+// doctorPath is the URL path for the checks. An older edge ignores "checks" and returns only its health issues.
+const doctorPath = overviewPath + "&checks"
+
+// The values of doctorCheck.Status.
+const (
+	checkPassed     = "passed"
+	checkFailed     = "failed"
+	checkIncomplete = "incomplete" // no problem was found, but a part could not be checked
+)
+
+// doctorResponse is the response to a GET of doctorPath.
+type doctorResponse struct {
+	Version string      `json:"Version"` // the output of `edge version`
+	Issues  []edgeIssue `json:"Troubles"`
+	Checks  []edgeCheck `json:"Checks"`
+}
+
+type edgeCheck struct {
+	Name      string      `json:"Name"`
+	Summary   string      `json:"Summary"`
+	Unchecked []string    `json:"Unchecked"`
+	Issues    []edgeIssue `json:"Troubles"`
+}
+
+type edgeIssue struct {
+	healthIssue
+	Kind     string `json:"Kind"`
+	Function string `json:"Function"`
+	Job      string `json:"Job"`
+}
+
+// doctorReport is the output of `doctor --json`.
+type doctorReport struct {
+	URL    string        `json:"Url"`
+	Checks []doctorCheck `json:"Checks"`
+}
+
+type doctorCheck struct {
+	Name      string          `json:"Name"`
+	Status    string          `json:"Status"`
+	Summary   string          `json:"Summary,omitempty"` // only if the check passed and nothing was ignored
+	Unchecked []string        `json:"Unchecked"`
+	Problems  []doctorProblem `json:"Problems"`
+	Ignored   int             `json:"Ignored"` // the number of problems that --ignore left out
+}
+
+type doctorProblem struct {
+	Kind     string `json:"Kind"`
+	Severity string `json:"Severity"` // critical or warning
+	Function string `json:"Function,omitempty"`
+	Job      string `json:"Job,omitempty"`
+	Text     string `json:"Text"`
+	Reason   string `json:"Reason"`
+	Remedy   string `json:"Remedy"`
+}
+
+func (cs commandSet) doctorCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "doctor",
+		Short: "Check the installation, and show how to fix each problem",
+		Long: `Check the installation, and show how to fix each problem. This finds crash loops, replicas that do not
+become ready, failing calls, dead letters, and invalid or misspelt annotations. It also checks versions, the
+queue, disks, clocks, certificates, Kubernetes permissions, and settings that are unsafe in production. Unsafe
+settings are no problem on an edge that listens only on loopback and has no trusted proxy.
+
+The checks change nothing and wake no function. The exit status is 1 if there is a problem.`,
+		Example: `  slimfaas doctor
+  slimfaas doctor --ignore no-api-keys  # accept one kind of problem
+  slimfaas doctor --json`,
+		Args: ArgsBetween(0, 0, ""),
+	}
+	asJSON := JSONFlag(c)
+	ignored := c.Flags().StringSlice("ignore", nil, "ignore problems of these `kinds`, which are shown in brackets")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var response doctorResponse
+			if err := e.DoJSON(ctx, http.MethodGet, doctorPath, nil, &response); err != nil {
+				return err
+			}
+			if response.Checks == nil && response.Issues == nil {
+				return e.operatorOnlyError()
+			}
+			report := doctorReport{URL: e.url}
+			for _, check := range response.allChecks(obs.Version) {
+				report.Checks = append(report.Checks, check.evaluate(*ignored))
+			}
+			if !*asJSON {
+				report.print(c.OutOrStdout(), c.Root())
+			} else if err := PrintJSON(c.OutOrStdout(), report); err != nil {
+				return err
+			}
+			if count := report.countProblems(); count > 0 {
+				return fmt.Errorf("found %s", pluralize(count, "problem"))
+			}
+			return nil
+		})
+	}
+	return c
+}
+
+// allChecks returns the edge's checks, with the comparison of its version with the command's added. For an
+// older edge, it makes checks of what that reports.
+func (r doctorResponse) allChecks(commandVersion string) []edgeCheck {
+	checks := r.Checks
+	if checks == nil {
+		tooOld := []string{"The edge's release is too old to report this."}
+		checks = []edgeCheck{
+			{Name: "versions", Unchecked: []string{"The edge's release is too old to report the other programs' versions."}},
+			{Name: "health", Summary: "the edge reports no problem", Issues: r.Issues},
+			{Name: "annotations", Unchecked: []string{"The edge's release is too old to report misspelt annotations."}},
+		}
+		for _, name := range []string{"disk", "clocks", "certificates", "permissions", "security"} {
+			checks = append(checks, edgeCheck{Name: name, Unchecked: tooOld})
+		}
+	}
+	words := strings.Fields(r.Version)
+	i := slices.IndexFunc(checks, func(check edgeCheck) bool { return check.Name == "versions" })
+	if i >= 0 && len(words) > 1 && words[1] != commandVersion {
+		checks[i].Issues = append(checks[i].Issues, edgeIssue{Kind: "command-version", healthIssue: healthIssue{
+			Text:   fmt.Sprintf("This command is version %s, but the edge runs %s.", commandVersion, words[1]),
+			Cause:  "Some commands and flags work only if both have the same version.",
+			Remedy: "Install the command of the edge's version, or upgrade and restart the installation.",
+		}})
+	}
+	return checks
+}
+
+// evaluate determines the check's status, leaving out the problems of the ignored kinds.
+func (c edgeCheck) evaluate(ignoredKinds []string) doctorCheck {
+	check := doctorCheck{
+		Name: c.Name, Status: checkPassed, Unchecked: append([]string{}, c.Unchecked...), Problems: []doctorProblem{},
+	}
+	for _, issue := range c.Issues {
+		if slices.Contains(ignoredKinds, issue.Kind) {
+			check.Ignored++
+			continue
+		}
+		severity := "warning"
+		if issue.Severity == "bad" {
+			severity = "critical"
+		}
+		check.Problems = append(check.Problems, doctorProblem{
+			Kind: issue.Kind, Severity: severity, Function: issue.Function, Job: issue.Job,
+			Text: issue.Text, Reason: issue.Cause, Remedy: issue.Remedy,
+		})
+	}
+	switch {
+	case len(check.Problems) > 0:
+		check.Status = checkFailed
+	case len(check.Unchecked) > 0:
+		check.Status = checkIncomplete
+	case check.Ignored == 0:
+		check.Summary = c.Summary
+	}
+	return check
+}
+
+func (r doctorReport) countProblems() (count int) {
+	for _, check := range r.Checks {
+		count += len(check.Problems)
+	}
+	return count
+}

@@ -1,0 +1,33 @@
+// Package procstatus builds the part of a wire.ProcessStatus that all programs report for `slimfaas doctor`.
+package procstatus
+
+import (
+	"crypto/x509"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// New returns the name, version, clock and certificates of this process. internal holds the certificates for
+// connections between the programs, and public that of an edge's public listener. Either may be nil.
+func New(name string, internal *tlsconf.Files, public *tlsconf.PublicCertificate) *wire.ProcessStatus {
+	status := &wire.ProcessStatus{Name: name, Version: obs.Version, NowUnixMs: time.Now().UnixMilli()}
+	addCertificate := func(use string, certificate *x509.Certificate) {
+		status.Certificates = append(status.Certificates, &wire.CertificateStatus{
+			Use: use, NotBeforeUnixMs: certificate.NotBefore.UnixMilli(), NotAfterUnixMs: certificate.NotAfter.UnixMilli(),
+		})
+	}
+	if internal != nil {
+		leaf, ca := internal.Certificates()
+		addCertificate("internal", leaf)
+		if ca != nil {
+			addCertificate("CA", ca)
+		}
+	}
+	if public != nil {
+		addCertificate("public", public.Leaf())
+	}
+	return status
+}
