@@ -35,7 +35,7 @@ func New(name, short string, connect Connect) *cobra.Command {
 		cs.callCommand(), cs.publishCommand(),
 		cs.callsCommand(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsCommand(), cs.workersCommand(), cs.dataCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
-		cs.logsCommand(), cs.clusterCommand(),
+		cs.logsCommand(), cs.clusterCommand(), cs.doctorCommand(),
 	)
 	OrganizeHelp(root)
 	return root

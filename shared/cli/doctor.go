@@ -92,7 +92,7 @@ The checks change nothing and wake no function. The exit status is 1 if there is
 				return err
 			}
 			if response.Checks == nil && response.Issues == nil {
-				return e.operatorOnlyError()
+				return e.operatorOnlyOrOutdatedError()
 			}
 			report := doctorReport{URL: e.url}
 			for _, check := range response.allChecks(obs.Version) {

@@ -27,6 +27,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
@@ -102,6 +103,8 @@ type App struct {
 	waitingPage    call.WaitingPage
 	dashboardFeed  *dashboard.Feed
 	healthChecker  *dashboard.HealthChecker
+	api            *httpapi.API
+	dataIsPublic   bool
 	workerHub      *worker.Hub
 	peerPool       *upstream.Pool         // connections to other edges
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
@@ -451,7 +454,11 @@ func (a *App) subscribeAll() (stop func()) {
 			}
 		}),
 		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, replySubject string) {
-			if m.GetEdge() != a.options.Name {
+			switch {
+			case m.GetEdge() == a.options.Name:
+			case m.GetWithStatus():
+				_ = a.bus.Respond(replySubject, &wire.Attempts{Status: a.processStatus()}) // best effort
+			default:
 				_ = a.bus.Respond(replySubject, a.recentAttempts.Find(m)) // best effort
 			}
 		}),

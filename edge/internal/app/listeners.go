@@ -75,6 +75,7 @@ func (a *App) buildServers() {
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,
 		HealthIssues: a.healthChecker.Issues, FunctionSummaries: a.healthChecker.Summaries,
+		Diagnose:      a.newDoctor().Diagnose,
 		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
 		NonBrowserAgents: options.Access.NonBrowserAgents,
 		PublishedPorts:   published.Parse(options.Listen.PublishedPorts), PublicPort: options.Listen.publicPort(),
@@ -117,6 +118,7 @@ func (a *App) buildServers() {
 		MaxKeylessDelay: options.Access.MaxKeylessDelay, Log: a.log,
 	})
 	dataIsPublic := options.Data.isPublic(a.log)
+	a.api, a.dataIsPublic = api, dataIsPublic
 	if dataIsPublic {
 		a.log.Warn("data is public: every caller of the public listener may read and write /data, "+
 			"with a key if EDGE_API_KEYS_FILE is set; "+

@@ -14,8 +14,9 @@ import (
 const healthCheckTimeout = 3 * time.Second
 
 // addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
-// if the request has the query parameter "troubles" and the caller may use the operator routes. With the parameter "checks" too, it adds the checks
-// of `slimfaas doctor` instead. An older edge ignores that parameter, and so still reports its issues.
+// if the request has the query parameter "troubles" and the caller may use the operator routes.
+// With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead. An older edge ignores that
+// parameter, and so still reports its issues.
 func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *RequestInfo) {
 	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
 		!r.URL.Query().Has("troubles") {

@@ -23,13 +23,23 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 		!strings.Contains(response, `"SleepsAt":7,"DeadLetters":2`) {
 		t.Errorf("an operator gets %s", response)
 	}
+	fx.api.Diagnose = func(context.Context) []health.Check { return []health.Check{{Name: "security"}} }
+	const checksPath = "/?troubles&checks"
+	response = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", checksPath).Body.String()
+	if !strings.Contains(response, `"Checks":[{"Name":"security"`) {
+		t.Errorf("an operator who asks for the checks gets %s", response)
+	}
 	for caseName, body := range map[string]string{
 		"no ?troubles":        doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/").Body.String(),
 		"an external caller":  doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/?troubles").Body.String(),
 		"a function":          doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/?troubles").Body.String(),
+		"external, checks":    doRequest(fx.api.InternalHandler(), externalPeer, "GET", checksPath).Body.String(),
+		"function, checks":    doRequest(fx.api.InternalHandler(), internalPeer, "GET", checksPath).Body.String(),
+		"public, checks":      doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", checksPath).Body.String(),
 		"the public listener": doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/?troubles").Body.String(),
 	} {
-		if strings.Contains(body, "Trouble") || strings.Contains(body, "SleepsAt") || !strings.Contains(body, "fibonacci") {
+		if strings.Contains(body, "Trouble") || strings.Contains(body, "SleepsAt") || strings.Contains(body, "Checks") ||
+			!strings.Contains(body, "fibonacci") {
 			t.Errorf("%s gets %s", caseName, body)
 		}
 	}
