@@ -1,5 +1,5 @@
-# For docker-compose.yaml, where each program shows its metrics on port 9090, and for the all-in-one container: docs/operations/monitoring.md.
-# Only one of the two jobs finds its names. Prometheus warns about those of the other, which does no harm.
+# Prometheus configuration for docker-compose.yaml and the all-in-one container. See docs/operations/monitoring.md.
+# Only one of the two jobs can resolve its names. Prometheus logs a harmless warning about the other.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [slimfaas-rules.yaml]
 scrape_configs:

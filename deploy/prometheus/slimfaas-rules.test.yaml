@@ -1,5 +1,5 @@
 # promtool test rules deploy/prometheus/slimfaas-rules.test.yaml
-# For each alert: it rings when its fault is made, within two scrapes, and in a quiet run none does.
+# For each alert: it fires within two scrapes of its fault, and not during normal operation.
 rule_files: [slimfaas-rules.yaml]
 evaluation_interval: 15s
 
@@ -56,8 +56,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "No program of SlimFaas answers Prometheus"
-              description: "Either all of them are down, or Prometheus looks in the wrong place. Type: slimfaas cluster"
+              summary: "Prometheus cannot scrape any SlimFaas program"
+              description: "Either all edges, queue nodes and scalers are down, or the scrape configuration is wrong. Check the targets in Prometheus, then run: slimfaas cluster"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
   - name: the edges of one installation are gone, those of another are not
     interval: 15s
@@ -73,8 +74,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop}
             exp_annotations:
-              summary: "No edge is up: nobody can call a function"
-              description: "Type: slimfaas -n shop logs edge"
+              summary: "No edge is up, so functions cannot be called"
+              description: "Prometheus sees other SlimFaas programs, but no edge. Restart the edges. To see why they stopped, run: slimfaas -n shop logs edge"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
   - name: two of three queue nodes are down, so the third has no leader, and then no scaler leads either
     interval: 15s
@@ -91,8 +93,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "The queue has no leader: async calls are refused, and no function goes to sleep"
-              description: "Most queue nodes are down or do not reach each other. If all are down, functions that sleep do not wake. Type: slimfaas cluster"
+              summary: "The queue has no leader, so async calls are rejected and functions do not scale to zero"
+              description: "A majority of queue nodes are down or cannot reach each other. If all are down, sleeping functions cannot wake either. Restart the nodes or repair the network. To list the nodes, run: slimfaas cluster"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
       - {alertname: SlimFaasNoScalerLeads, eval_time: 3m, exp_alerts: []} # one alert for one fault
 
   - name: the only scaler is down
@@ -108,8 +111,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "No scaler leads: functions neither sleep nor get more replicas"
-              description: "If no scaler runs, functions that sleep do not wake. Type: slimfaas logs scaler"
+              summary: "No scaler is the leader, so functions do not scale down or out"
+              description: "If no scaler is running, sleeping functions cannot wake either. Start a scaler. To see what a running one is waiting for, run: slimfaas logs scaler"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
   - name: a function does not start
     interval: 15s
@@ -122,8 +126,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, instance: scaler-0, function: cart}
             exp_annotations:
-              summary: "cart does not start: no replica has been ready for 2m 30s"
-              description: "Its callers get 503. Type: slimfaas -n shop explain cart"
+              summary: "cart has had no ready replica for 2m 30s"
+              description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
   - name: calls wait too long
     interval: 15s
@@ -136,10 +141,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: queue-0, function: mail}
             exp_annotations:
-              summary: "An async call of mail has been due for 5m 30s"
-              description: "The function does not start, or has more calls than its replicas take. Type: slimfaas explain mail"
+              summary: "An async call to mail has been waiting for 5m 30s"
+              description: "The function fails to start, or gets more calls than its replicas can handle. Fix the start, or raise its replicas or concurrency. To see which applies, run: slimfaas explain mail"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-  - name: dead letters of a function whose counter began at 0, and of one whose counter began with them; each node counts, one rings
+  - name: dead letters of a function whose counter began at 0, and of one whose counter began with them; each node counts them, and only the leader alerts
     interval: 15s
     input_series:
       - {series: 'slimfaas_queue_leader{instance="queue-0"}', values: 1x160}
@@ -157,12 +163,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: queue-0, function: mail}
             exp_annotations:
-              summary: "Async calls of mail have failed for good"
-              description: "The list says why; \"redrive\" in place of \"list\" sends them again. Type: slimfaas dead-letters list mail"
+              summary: "Async calls to mail failed permanently"
+              description: "The queue keeps them as dead letters. After fixing the cause, retry them with \"slimfaas dead-letters redrive\". To see why they failed, run: slimfaas dead-letters list mail"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
           - exp_labels: {severity: warning, instance: queue-0, function: new}
             exp_annotations:
-              summary: "Async calls of new have failed for good"
-              description: "The list says why; \"redrive\" in place of \"list\" sends them again. Type: slimfaas dead-letters list new"
+              summary: "Async calls to new failed permanently"
+              description: "The queue keeps them as dead letters. After fixing the cause, retry them with \"slimfaas dead-letters redrive\". To see why they failed, run: slimfaas dead-letters list new"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
       - {alertname: SlimFaasDeadLetters, eval_time: 26m, exp_alerts: []} # there are no new ones any more
 
   - name: a disk fills, and then is full
@@ -178,7 +186,8 @@ tests:
           - exp_labels: {severity: warning, instance: queue-0}
             exp_annotations:
               summary: "The disk of queue-0 is 80% full"
-              description: "From 85 % on it refuses async calls (QUEUE_DISK_REFUSE_PERCENT). What waits for whom: slimfaas calls"
+              description: "The node rejects async calls at QUEUE_DISK_REFUSE_PERCENT (85% by default). Free or add disk space. To see the backlog of async calls, run: slimfaas calls"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
       - {alertname: SlimFaasDiskFull, eval_time: 6m, exp_alerts: []}
       - {alertname: SlimFaasDiskFills, eval_time: 6m30s, exp_alerts: []} # the next one has taken over
       - alertname: SlimFaasDiskFull
@@ -186,8 +195,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: queue-0}
             exp_annotations:
-              summary: "The disk of queue-0 is full: async calls are refused"
-              description: "Free some space, and they are accepted again. What waits for whom: slimfaas calls"
+              summary: "The disk of queue-0 is full, so it rejects async calls"
+              description: "Free or add disk space, and the node accepts calls again. To see the backlog of async calls, run: slimfaas calls"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
   - name: a call is lost
     interval: 15s
@@ -207,8 +217,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: queue-0, function: mail}
             exp_annotations:
-              summary: "Calls of mail do not add up on queue-0"
-              description: "accepted + redriven is not succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice: keep the node's data directory. Type: slimfaas logs queue --tail 100000 > queue.log"
+              summary: "The async call counters of mail do not add up on queue-0"
+              description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail 100000 > queue.log"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
   - name: a schedule fails each night, and a run is lost
     interval: 15s
@@ -229,17 +240,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: queue-0, job: backup, schedule: "0 3 * * *", id: "1"}
             exp_annotations:
-              summary: "The schedule \"0 3 * * *\" of the job backup should have succeeded 1h 1m 0s ago"
-              description: "Its runs fail, or do not start. Type: slimfaas jobs backup"
+              summary: "Schedule \"0 3 * * *\" of job backup should have succeeded 1h 1m 0s ago"
+              description: "The job's runs are failing or not starting. To list them with their results, run: slimfaas jobs backup"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
       - alertname: SlimFaasRunsNotConserved
         eval_time: 1m30s
         exp_alerts:
           - exp_labels: {severity: critical, instance: queue-0, job: backup}
             exp_annotations:
-              summary: "Runs of the job backup do not add up on queue-0"
-              description: "accepted + fired is not succeeded + failed + cancelled + queued + running. A run was lost or counted twice: keep the node's data directory. Type: slimfaas logs queue --tail 100000 > queue.log"
+              summary: "The run counters of job backup do not add up on queue-0"
+              description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail 100000 > queue.log"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
-  - name: two edges tell of a function that fails, and other troubles pass or have their own alert
+  - name: two edges report a failing function, and other problems are brief or have their own alert
     interval: 15s
     input_series:
       - {series: 'slimfaas_edge_trouble{instance="edge-0", kind="failing", function="shop"}', values: 1x20}
@@ -253,5 +266,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, kind: failing, function: shop}
             exp_annotations:
-              summary: "shop has a trouble: failing"
-              description: "The list says why, and what to do. Type: slimfaas ls"
+              summary: "shop has a health problem: failing"
+              description: "The edges have reported this problem for 2 minutes. To see its cause and remedy, run: slimfaas doctor"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md

@@ -1,7 +1,7 @@
-# Alert rules for Prometheus, one for each thing that should wake a person; docs/operations/monitoring.md says how to load them. The line to type
-# is in the text: "slimfaas" is the command of docs/guides/command-line.md.
+# Prometheus alerting rules for SlimFaas. docs/operations/monitoring.md explains how to load them.
+# Each description ends with a command that shows the cause.
 #
-# "for: 10s" means two evaluations in a row: a leader that changes is seen once.
+# "for: 10s" requires two consecutive evaluations, so that a leader election does not fire an alert.
 groups:
   - name: slimfaas
     rules:
@@ -11,8 +11,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No program of SlimFaas answers Prometheus"
-          description: "Either all of them are down, or Prometheus looks in the wrong place. Type: slimfaas cluster"
+          summary: "Prometheus cannot scrape any SlimFaas program"
+          description: "Either all edges, queue nodes and scalers are down, or the scrape configuration is wrong. Check the targets in Prometheus, then run: slimfaas cluster"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
       - alert: SlimFaasNoEdge
         expr: group by (namespace) (slimfaas_build_info) unless group by (namespace) (slimfaas_edge_functions)
@@ -20,8 +21,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No edge is up: nobody can call a function"
-          description: "Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs edge"
+          summary: "No edge is up, so functions cannot be called"
+          description: "Prometheus sees other SlimFaas programs, but no edge. Restart the edges. To see why they stopped, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs edge"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasNoMajority
         expr: group by (namespace) (slimfaas_build_info) unless group by (namespace) (slimfaas_queue_leader == 1)
@@ -29,10 +31,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The queue has no leader: async calls are refused, and no function goes to sleep"
-          description: "Most queue nodes are down or do not reach each other. If all are down, functions that sleep do not wake. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} cluster"
+          summary: "The queue has no leader, so async calls are rejected and functions do not scale to zero"
+          description: "A majority of queue nodes are down or cannot reach each other. If all are down, sleeping functions cannot wake either. Restart the nodes or repair the network. To list the nodes, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} cluster"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-      - alert: SlimFaasNoScalerLeads # without a leading queue node there cannot be one, and that has its own alert
+      - alert: SlimFaasNoScalerLeads # a queue without a leader causes this too, but has its own alert
         expr: |
           group by (namespace) (slimfaas_queue_leader == 1)
             unless group by (namespace) (slimfaas_scaler_leading == 1)
@@ -40,8 +43,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No scaler leads: functions neither sleep nor get more replicas"
-          description: "If no scaler runs, functions that sleep do not wake. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs scaler"
+          summary: "No scaler is the leader, so functions do not scale down or out"
+          description: "If no scaler is running, sleeping functions cannot wake either. Start a scaler. To see what a running one is waiting for, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs scaler"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasFunctionDoesNotStart
         expr: slimfaas_scaler_function_unready_seconds > 120
@@ -49,8 +53,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.function }} does not start: no replica has been ready for {{ $value | humanizeDuration }}"
-          description: "Its callers get 503. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} explain {{ $labels.function }}"
+          summary: "{{ $labels.function }} has had no ready replica for {{ $value | humanizeDuration }}"
+          description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} explain {{ $labels.function }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasCallsWait
         expr: slimfaas_async_oldest_due_seconds > 300
@@ -58,11 +63,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "An async call of {{ $labels.function }} has been due for {{ $value | humanizeDuration }}"
-          description: "The function does not start, or has more calls than its replicas take. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} explain {{ $labels.function }}"
+          summary: "An async call to {{ $labels.function }} has been waiting for {{ $value | humanizeDuration }}"
+          description: "The function fails to start, or gets more calls than its replicas can handle. Fix the start, or raise its replicas or concurrency. To see which applies, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} explain {{ $labels.function }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-      # A function's counter begins at 0 when the queue first hears of the function, so that its first dead letters are an increase.
-      # The second part is for calls that die before Prometheus has seen that 0: the counter is new, on a node that is not.
+      # A function's counter starts at 0, so its first dead letters count as an increase. The second term covers calls
+      # that fail before Prometheus has scraped that 0: the series is new, but the node is not.
       - alert: SlimFaasDeadLetters
         expr: |
           (
@@ -74,8 +80,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Async calls of {{ $labels.function }} have failed for good"
-          description: "The list says why; \"redrive\" in place of \"list\" sends them again. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} dead-letters list {{ $labels.function }}"
+          summary: "Async calls to {{ $labels.function }} failed permanently"
+          description: "The queue keeps them as dead letters. After fixing the cause, retry them with \"slimfaas dead-letters redrive\". To see why they failed, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} dead-letters list {{ $labels.function }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasScheduleFails
         expr: slimfaas_job_schedule_overdue_seconds > 3600
@@ -83,19 +90,21 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The schedule \"{{ $labels.schedule }}\" of the job {{ $labels.job }} should have succeeded {{ $value | humanizeDuration }} ago"
-          description: "Its runs fail, or do not start. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} jobs {{ $labels.job }}"
+          summary: "Schedule \"{{ $labels.schedule }}\" of job {{ $labels.job }} should have succeeded {{ $value | humanizeDuration }} ago"
+          description: "The job's runs are failing or not starting. To list them with their results, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} jobs {{ $labels.job }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-      # What the live page says, of the kinds that have no alert of their own above. Every edge tells of all edges.
-      # Calls that failed once are a trouble for a minute, and ring nobody.
+      # The dashboard's health problems that have no alert of their own. Every edge reports those of all edges.
+      # A single burst of failed calls is reported for a minute, which is too short to fire this alert.
       - alert: SlimFaasTrouble
         expr: max by (namespace, kind, function) (slimfaas_edge_trouble{kind=~"failing|crashing|broken|stuck|node-away|clock-skew|unwatched|no-table"})
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.function }}{{ . }}{{ else }}SlimFaas{{ end }} has a trouble: {{ $labels.kind }}"
-          description: "The list says why, and what to do. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} ls"
+          summary: "{{ with $labels.function }}{{ . }}{{ else }}SlimFaas{{ end }} has a health problem: {{ $labels.kind }}"
+          description: "The edges have reported this problem for 2 minutes. To see its cause and remedy, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasDiskFills
         expr: slimfaas_queue_disk_used_ratio > 0.75 and slimfaas_queue_disk_level == 0
@@ -104,7 +113,8 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          description: "From 85 % on it refuses async calls (QUEUE_DISK_REFUSE_PERCENT). What waits for whom: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} calls"
+          description: "The node rejects async calls at QUEUE_DISK_REFUSE_PERCENT (85% by default). Free or add disk space. To see the backlog of async calls, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} calls"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasDiskFull
         expr: slimfaas_queue_disk_level > 0
@@ -112,11 +122,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full: async calls are refused"
-          description: "Free some space, and they are accepted again. What waits for whom: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} calls"
+          summary: "The disk of {{ $labels.instance }} is full, so it rejects async calls"
+          description: "Free or add disk space, and the node accepts calls again. To see the backlog of async calls, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} calls"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-      # The figures of one scrape of one queue node are true at one applied index, so this is exact: it has no tolerance, and must never
-      # ring.
+      # All counters in one scrape of a queue node are read at the same Raft index, so the next two rules need no
+      # tolerance. They should never fire.
       - alert: SlimFaasRunsNotConserved
         expr: |
           slimfaas_job_accepted_total + slimfaas_job_fired_total
@@ -125,8 +136,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Runs of the job {{ $labels.job }} do not add up on {{ $labels.instance }}"
-          description: "accepted + fired is not succeeded + failed + cancelled + queued + running. A run was lost or counted twice: keep the node's data directory. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          summary: "The run counters of job {{ $labels.job }} do not add up on {{ $labels.instance }}"
+          description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
       - alert: SlimFaasCallsNotConserved
         expr: |
@@ -136,5 +148,6 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Calls of {{ $labels.function }} do not add up on {{ $labels.instance }}"
-          description: "accepted + redriven is not succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice: keep the node's data directory. Type: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          summary: "The async call counters of {{ $labels.function }} do not add up on {{ $labels.instance }}"
+          description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
