@@ -1,0 +1,137 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Indexes into the Processes of healthyInstallation.
+const edgeIndex, queueIndex, scalerIndex = 0, 1, 2
+
+func healthyInstallation() *Installation {
+	return &Installation{QueueLeader: "q", LeadingScaler: "s", Processes: []Process{
+		{Program: Edge, Name: "e", Status: &wire.ProcessStatus{Version: "v2", Access: &wire.AccessSettings{HasApiKeys: true}}},
+		{Program: QueueNode, Name: "q", Status: &wire.ProcessStatus{
+			Version: "v2", Disk: &wire.DiskStatus{UsedPercent: 75, RejectPercent: 85},
+		}},
+		{Program: Scaler, Name: "s", Status: &wire.ProcessStatus{Version: "v2", ConfigWarnings: &wire.ConfigWarnings{}}},
+	}}
+}
+
+func withAccess(access *wire.AccessSettings) func(*Installation) {
+	return func(in *Installation) { in.Processes[edgeIndex].Status.Access = access }
+}
+
+// withCertificate gives the edge and the scaler a certificate that is valid for the given numbers of days
+// before and after now.
+func withCertificate(daysBefore, daysAfter int) func(*Installation) {
+	return func(in *Installation) {
+		for _, i := range []int{edgeIndex, scalerIndex} {
+			in.Processes[i].Status.Certificates = []*wire.CertificateStatus{{
+				Use: "internal", NotBeforeUnixMs: now.AddDate(0, 0, -daysBefore).UnixMilli(),
+				NotAfterUnixMs: now.AddDate(0, 0, daysAfter).UnixMilli(),
+			}}
+		}
+	}
+}
+
+func TestDiagnose(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change func(*Installation)
+		// wantKinds and wantUnchecked list all issues' kinds and all incomplete checks.
+		wantKinds, wantUnchecked, wantText string
+	}{
+		"healthy": {func(*Installation) {}, "", "", "v2 on e, q and s"},
+		"different versions": {func(in *Installation) { in.Processes[queueIndex].Status.Version = "v3" },
+			"version-mismatch", "", "v2: e and s. v3: q."},
+		"older queue node": {func(in *Installation) { in.Processes[queueIndex] = Process{QueueNode, "q", nil, true, 0} },
+			"version-mismatch", "versions disk clocks certificates", "The release of q is too old"},
+		"silent scaler": {func(in *Installation) { in.Processes[scalerIndex].Status = nil },
+			"", "versions scaler annotations clocks certificates permissions", "No response from s."},
+		"no queue": {func(in *Installation) {
+			in.Processes, in.SessionsUnknown, in.Issues = in.Processes[:1], true, Find(Input{NoQueueLeader: true}, now)
+		}, "no-leader", "versions scaler async calls schedules annotations disk clocks certificates permissions security",
+			"No response from any queue node and any scaler."},
+		"health check timed out": {func(in *Installation) { in.IssuesUnknown = true },
+			"", "queue scaler functions async calls schedules annotations disk clocks", "did not finish in time"},
+		"disk near its limit": {func(in *Installation) { in.Processes[queueIndex].Status.Disk.UsedPercent = 76 },
+			"disk-filling", "", "q is 76% full"},
+		"disk at its limit": {func(in *Installation) { in.Processes[queueIndex].Status.Disk.Rejecting = true },
+			"disk-full", "", "its limit of 85%"},
+		"small clock offset": {func(in *Installation) { in.Processes[scalerIndex].ClockOffset = 4 * time.Second }, "", "", ""},
+		"local clock is the outlier": {func(in *Installation) {
+			in.Processes[queueIndex].ClockOffset, in.Processes[scalerIndex].ClockOffset = time.Hour, time.Hour
+		}, "clock-skew", "", "edge e is 60m behind the others"},
+		"skew that Find reports": {func(in *Installation) {
+			in.Processes[queueIndex].ClockOffset = time.Hour
+			in.Issues = Find(Input{QueueNodes: []Node{{Name: "q", ClockSkew: time.Hour}}}, now)
+		}, "clock-skew", "", "queue node q is ahead"},
+		"fresh short-lived certificate": {withCertificate(1, 6), "", "", "valid until 2026-01-07"},
+		"long-lived certificate":        {withCertificate(3600, 31), "", "", ""},
+		"expiring certificate": {withCertificate(345, 20), "certificate-expiring", "",
+			"The internal certificate of e and s expires in 20d."},
+		"expired certificate": {withCertificate(365, -1), "certificate-expired", "", "has expired"},
+		"ignored annotations": {func(in *Installation) {
+			in.Processes[scalerIndex].Status.ConfigWarnings = &wire.ConfigWarnings{
+				Warnings: []*wire.ConfigWarning{{Job: "j", Text: "did you mean x?"}}, Omitted: 2,
+			}
+		}, "ignored-annotation", "annotations", "Job j has an annotation"},
+		"two scalers lack one permission": {func(in *Installation) {
+			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Resource: "pods", Rule: "{…}"}}
+			in.Processes = append(in.Processes, in.Processes[scalerIndex])
+		}, "missing-permission", "", "ClusterRole: {…}"},
+		"unsafe and exposed": {withAccess(&wire.AccessSettings{PublicData: true, OpenWorkers: true, UntrustedProxy: "10.0.0.9"}),
+			"public-data open-workers no-api-keys no-trusted-proxy", "", "from 10.0.0.9"},
+		"unsafe on loopback": {withAccess(&wire.AccessSettings{LoopbackOnly: true, PublicData: true}),
+			"", "", "unsafe if exposed: public data, no API keys"},
+		"on loopback behind a proxy": {withAccess(&wire.AccessSettings{
+			LoopbackOnly: true, HasTrustedProxies: true, UntrustedProxy: "10.0.0.9",
+		}), "no-api-keys", "", ""},
+		"public data with keys": {withAccess(&wire.AccessSettings{PublicData: true, HasApiKeys: true}), "", "", ""},
+	} {
+		in := healthyInstallation()
+		c.change(in)
+		results := Diagnose(in, now)
+		var kinds, unchecked []string
+		for _, check := range results {
+			if len(check.Unchecked) > 0 {
+				unchecked = append(unchecked, check.Name)
+			}
+			for _, issue := range check.Issues {
+				kinds = append(kinds, string(issue.Kind))
+				if issue.Text == "" || issue.Remedy == "" {
+					t.Errorf("%s: incomplete issue %+v", name, issue)
+				}
+			}
+		}
+		if strings.Join(kinds, " ") != c.wantKinds || strings.Join(unchecked, " ") != c.wantUnchecked ||
+			!strings.Contains(fmt.Sprint(results), c.wantText) {
+			t.Errorf("%s: got kinds %q and unchecked %q, want %q, %q and the text %q in %v",
+				name, kinds, unchecked, c.wantKinds, c.wantUnchecked, c.wantText, results)
+		}
+	}
+}
+
+func TestDiagnoseReportsEveryKindOfFindOnce(t *testing.T) {
+	t.Parallel()
+	in := healthyInstallation()
+	for _, kind := range KindsBySeverity {
+		in.Issues = append(in.Issues, Issue{Kind: kind})
+	}
+	var got []Kind
+	for _, check := range Diagnose(in, now) {
+		for _, issue := range check.Issues {
+			got = append(got, issue.Kind)
+		}
+	}
+	slices.Sort(got)
+	if want := slices.Sorted(slices.Values(KindsBySeverity)); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
