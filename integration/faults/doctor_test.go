@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -68,10 +69,27 @@ func TestDoctorFollowsALaptopStack(t *testing.T) {
 	harness.LimitedParallel(t)
 	demo := filepath.Join(cluster.Bin(), "demo-function")
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, NoRestart: true, Env: []string{"EDGE_DATA_VISIBILITY=Public", "EDGE_WORKERS_OPEN=true"},
+		Queues: 1, NoRestart: true, Env: []string{
+			"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_DATA_VISIBILITY=Public", "EDGE_WORKERS_OPEN=true",
+			"SLIMFAAS_LOCAL_TLS=true",
+		},
 		Functions: fmt.Sprintf("  shop:\n    command: [%q]\n    annotations: {SlimFaas/Function: \"true\"}\n", demo),
 	})
 	waitForDoctor(t, c, 0)
+
+	// The edge examines the first request of a connection for forwarding headers.
+	header := http.Header{"X-Forwarded-For": {"192.0.2.7"}, "Connection": {"close"}}
+	c.Eventually(time.Minute, "doctor names the certificates' expiry and the unsafe settings", func() error {
+		if _, _, err := c.Do(0, http.MethodGet, "/status-functions", header, nil); err != nil {
+			return err
+		}
+		out, _ := runSlimfaas(t, c, "doctor")
+		if !strings.Contains(out, "valid until") ||
+			!strings.Contains(out, "public data, open workers, no API keys, no trusted proxy") {
+			return fmt.Errorf("%w: %s", harness.ErrConditionNotMet, out)
+		}
+		return nil
+	})
 
 	status, body, err := c.Do(0, http.MethodPost, "/async-function/shop/status/400", nil, nil)
 	harness.Must(t, harness.CheckStatus(status, http.StatusAccepted, body, err))
@@ -92,13 +110,22 @@ func TestDoctorFindsMisconfigurations(t *testing.T) {
 	certDir := t.TempDir()
 	harness.Must(t, ca.Write(certDir, nil, time.Now().Add(-time.Hour), "example.test"))
 	skewedEdge := cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "edge"), time.Minute)
+	// The trusted proxy makes the edges count as reachable from other machines.
+	env := []string{
+		"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_TRUSTED_PROXIES=192.0.2.1/32", "EDGE_DATA_VISIBILITY=Public",
+		"EDGE_WORKERS_OPEN=true",
+	}
+	want := []string{
+		"crashing frail", "broken invalid", "ignored-annotation misspelt", "clock-skew", "certificate-expired",
+		"public-data", "open-workers", "no-api-keys",
+	}
+	var disk syscall.Statfs_t
+	harness.Must(t, syscall.Statfs(certDir, &disk))
+	if disk.Blocks-disk.Bfree > disk.Blocks/50 { // the lowest limit is 1%, which an almost empty disk does not reach
+		env, want = append(env, "QUEUE_DISK_REFUSE_PERCENT=1"), append(want, "disk-full")
+	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Edges: 2, Scalers: 2,
-		// The trusted proxy makes the edges count as reachable from other machines.
-		Env: []string{
-			"EDGE_TRUSTED_PROXIES=192.0.2.1/32", "EDGE_DATA_VISIBILITY=Public", "EDGE_WORKERS_OPEN=true",
-			"QUEUE_DISK_REFUSE_PERCENT=1",
-		},
+		Queues: 1, Edges: 2, Scalers: 2, Env: env,
 		Prelude: map[string]string{"edge": fmt.Sprintf(`[ "$EDGE_NAME" = edge-1 ] && `+
 			`EDGE_TLS_CERT_FILE='%[1]s/tls.crt' EDGE_TLS_KEY_FILE='%[1]s/tls.key' exec '%[2]s' "$@"`, certDir, skewedEdge)},
 		Functions: fmt.Sprintf(`  frail:
@@ -112,9 +139,7 @@ func TestDoctorFindsMisconfigurations(t *testing.T) {
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicaMin: "1"}
 `, filepath.Join(cluster.Bin(), "demo-function")),
 	})
-	waitForDoctor(t, c, 1, "crashing frail", "broken invalid",
-		"ignored-annotation misspelt", "disk-full", "clock-skew",
-		"certificate-expired", "public-data", "open-workers", "no-api-keys")
+	waitForDoctor(t, c, 1, want...)
 
 	// The checks that doctor adds must not reach ls or the metrics.
 	ls, _ := runSlimfaas(t, c, "ls")

@@ -48,10 +48,11 @@ func (c doctorCheck) describe() string {
 	if c.Ignored > 0 {
 		parts = append(parts, pluralize(c.Ignored, "problem")+" ignored")
 	}
-	if len(c.Unchecked) > 0 {
-		parts = append(parts, strings.Join(c.Unchecked, " "))
+	line, unchecked := strings.Join(parts, ", "), strings.Join(c.Unchecked, " ")
+	if line != "" && unchecked != "" {
+		line += ". "
 	}
-	return strings.Join(parts, "; ")
+	return line + unchecked
 }
 
 func (c doctorCheck) printProblems(out io.Writer, root *cobra.Command) {

@@ -39,7 +39,7 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 	for _, scaler := range scalers {
 		check.Summary = "not applicable outside Kubernetes"
 		if scaler.Status.GetUsesRbac() {
-			check.Summary = "Kubernetes has denied the scalers none"
+			check.Summary = "no request of the scalers was denied"
 		}
 		for _, p := range scaler.Status.GetMissingPermissions() {
 			role, scope := "Role", "namespace "+p.GetNamespace()

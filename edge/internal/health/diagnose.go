@@ -159,8 +159,7 @@ func checkQueue(in *Installation, _ time.Time) Check {
 			responding++
 		}
 	}
-	check := Check{Summary: fmt.Sprintf("%d of %s up, leader %s", responding, pluralize(total, "node"),
-		cmp.Or(in.QueueLeader, "unknown"))}
+	check := Check{Summary: fmt.Sprintf("%d/%d nodes up, leader %s", responding, total, cmp.Or(in.QueueLeader, "unknown"))}
 	// The edge's own view may be more recent than that of Find, or show a fault between it and a node.
 	if (responding < total || in.QueueLeader == "") && !in.hasIssue(NodeDown) && !in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The edge could not reach every queue node, or an election is in progress."}

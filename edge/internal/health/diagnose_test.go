@@ -47,7 +47,7 @@ func TestDiagnose(t *testing.T) {
 		// wantKinds and wantUnchecked list all issues' kinds and all incomplete checks.
 		wantKinds, wantUnchecked, wantText string
 	}{
-		"healthy": {func(*Installation) {}, "", "", "v2 on e, q and s"},
+		"healthy": {func(*Installation) {}, "", "", "v2 on all 3 processes"},
 		"different versions": {func(in *Installation) { in.Processes[queueIndex].Status.Version = "v3" },
 			"version-mismatch", "", "v2: e and s. v3: q."},
 		"older queue node": {func(in *Installation) { in.Processes[queueIndex] = Process{QueueNode, "q", nil, true, 0} },
@@ -67,7 +67,7 @@ func TestDiagnose(t *testing.T) {
 		"small clock offset": {func(in *Installation) { in.Processes[scalerIndex].ClockOffset = 4 * time.Second }, "", "", ""},
 		"local clock is the outlier": {func(in *Installation) {
 			in.Processes[queueIndex].ClockOffset, in.Processes[scalerIndex].ClockOffset = time.Hour, time.Hour
-		}, "clock-skew", "", "edge e is 60m behind the others"},
+		}, "clock-skew", "", "clock of e is 60m behind the others"},
 		"skew that Find reports": {func(in *Installation) {
 			in.Processes[queueIndex].ClockOffset = time.Hour
 			in.Issues = Find(Input{QueueNodes: []Node{{Name: "q", ClockSkew: time.Hour}}}, now)

@@ -48,11 +48,3 @@ func formatDetail(prefix, detail string) string {
 	}
 	return prefix + strings.TrimRight(detail, ". \n") + "."
 }
-
-// pluralize returns n followed by noun, in the plural unless n is 1.
-func pluralize(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}

@@ -32,7 +32,7 @@ func checkVersions(in *Installation, _ time.Time) Check {
 	_, check.Unchecked = in.reporting(Edge, QueueNode, Scaler)
 	if len(byVersion.keys) == 1 {
 		version := byVersion.keys[0]
-		check.Summary = fmt.Sprintf("%s on %s", version, joinNames(byVersion.names[version]))
+		check.Summary = fmt.Sprintf("%s on all %d processes", version, len(byVersion.names[version]))
 	} else if len(byVersion.keys) > 1 {
 		var sentences []string
 		for _, version := range byVersion.keys {
@@ -92,8 +92,7 @@ func checkClocks(in *Installation, _ time.Time) Check {
 		}
 		check.Issues = append(check.Issues, Issue{
 			Kind: ClockSkew, Severity: Warning,
-			Text: fmt.Sprintf("The clock of %s %s is %s %s the others.", p.Program, p.Name, formatDuration(skew.Abs()),
-				direction),
+			Text:   fmt.Sprintf("The clock of %s is %s %s the others.", p.Name, formatDuration(skew.Abs()), direction),
 			Reason: "Schedules, expiry times and certificate checks depend on the clocks.",
 			Remedy: "Synchronize the machines' clocks, for example with NTP.",
 		})
