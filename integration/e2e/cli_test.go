@@ -15,10 +15,13 @@ import (
 func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli := harness.NewCLI(t, c)
 	cli.Run("ls", 0, "library")
-	cli.Run("wake library", 0, "library wakes")
+	cli.Run("wake library", 0, "library is waking up")
 	cli.Run("call library /hello/you", 0, "Hello you")
 	cli.Run("explain library", 0, "library is awake: ")
-	cli.Run("scale library 2 --for 5s", 0, "library gets 2 replicas for 5s")
+	cli.Run("describe function library", 0, "Command:")
+	cli.Run("get function library", 0, "http://")
+	cli.Run("ls library -o json", 0, `"Address"`)
+	cli.Run("scale library 2 --for 5s", 0, "library is scaled to 2 replicas for 5s")
 	cli.Run("scale library 1000000", 1, "but must be from 0 (ReplicasMin) to")
 	cli.Run("publish nothing", 1, "nobody subscribes")
 
@@ -35,9 +38,10 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 
 	cli.Run("jobs", 0, "hello")
 	cli.Run("run hello to you --wait", 0, "hello to you from here")
-	cli.Run("run fails --wait", 1, "has failed with exit code 3")
+	cli.Run("run fails --wait", 1, "failed with exit code 3")
 	cli.Run("run hello to me --logs", 0, "hello to me from here")
 	cli.Run("jobs hello", 0, "Succeeded")
+	cli.Run("jobs rm hello "+callID, 1, "not found")
 	cli.Run("explain job/hello", 0, "hello: no run is queued or due")
 	cli.Run("logs hello", 0, "hello to me from here")
 	cli.Run("logs library --tail 5", 0, "started, pid")
@@ -58,5 +62,5 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	for _, line := range readmeCommands {
 		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
 	}
-	cli.Run("explain nobody", 1, "there is no function \"nobody\" here; `slimfaas ls` lists them")
+	cli.Run("explain nobody", 1, "function \"nobody\" not found; `slimfaas ls` lists the functions")
 }

@@ -60,7 +60,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	}
 	if invalidText := findInvalidText(root); invalidText != "" {
 		return Application{}, fmt.Errorf(
-			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", invalidText,
+			"%q cannot be written to a manifest: it contains invalid UTF-8 or a NUL byte", invalidText,
 		)
 	}
 	var out bytes.Buffer

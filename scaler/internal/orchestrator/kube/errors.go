@@ -66,6 +66,6 @@ func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact 
 	if alreadyLogged {
 		return
 	}
-	d.log.Error("a permission is missing", "resource", resource, "namespace", scope, "costs", impact,
+	d.log.Error("missing permission", "resource", resource, "namespace", scope, "costs", impact,
 		"add to the "+roleKind+" of the scaler", "- "+rule)
 }
