@@ -94,6 +94,10 @@ func TestDoctorFollowsALaptopStack(t *testing.T) {
 	status, body, err := c.Do(0, http.MethodPost, "/async-function/shop/status/400", nil, nil)
 	harness.Must(t, harness.CheckStatus(status, http.StatusAccepted, body, err))
 	waitForDoctor(t, c, 1, "dead-letters shop")
+	if out, status := runSlimfaas(t, c, "dead-letters", "purge", "shop", "--all"); status != 0 {
+		t.Fatalf("purging: exit status %d: %s", status, out)
+	}
+	waitForDoctor(t, c, 0)
 
 	c.Kill("queue-0")
 	waitForDoctor(t, c, 1, "no-leader", "no-scaler", "incomplete versions", "incomplete functions",

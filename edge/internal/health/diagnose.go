@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -137,7 +138,8 @@ func (in *Installation) reporting(programs ...Program) (processes []Process, unc
 		}
 	}
 	if len(silent) > 0 {
-		unchecked = append(unchecked, fmt.Sprintf("No response from %s.", joinNames(silent)))
+		unchecked = append(unchecked, fmt.Sprintf("No response from %s.",
+			strings.Replace(joinNames(silent), " and ", " or ", 1)))
 	}
 	if len(older) > 0 {
 		unchecked = append(unchecked, fmt.Sprintf("The release of %s is too old to report this.", joinNames(older)))

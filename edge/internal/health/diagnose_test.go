@@ -57,7 +57,7 @@ func TestDiagnose(t *testing.T) {
 		"no queue": {func(in *Installation) {
 			in.Processes, in.SessionsUnknown, in.Issues = in.Processes[:1], true, Find(Input{NoQueueLeader: true}, now)
 		}, "no-leader", "versions scaler async calls schedules annotations disk clocks certificates permissions security",
-			"No response from any queue node and any scaler."},
+			"No response from any queue node or any scaler."},
 		"health check timed out": {func(in *Installation) { in.IssuesUnknown = true },
 			"", "queue scaler functions async calls schedules annotations disk clocks", "did not finish in time"},
 		"disk near its limit": {func(in *Installation) { in.Processes[queueIndex].Status.Disk.UsedPercent = 76 },
