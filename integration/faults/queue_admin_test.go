@@ -168,7 +168,7 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 	backupFile := filepath.Join(t.TempDir(), "backup")
 	admin.MustRun("backup", backupFile) // under load
 	load.stopAndVerify(t, c, rec)
-	if out := admin.MustRun("inspect", backupFile); !strings.Contains(out, "checksum right") ||
+	if out := admin.MustRun("inspect", backupFile); !strings.Contains(out, "checksum OK") ||
 		!strings.Contains(out, "true") {
 		t.Errorf("inspect: %s", out)
 	}
@@ -216,7 +216,7 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), "recover", "--data-dir", dir)
 		cmd.Env = c.Env()
 		cmd.Stdin = bytes.NewBufferString(installation + "\n") // the confirmation prompt
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "is alone") {
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "is now the only member") {
 			t.Fatalf("recover: %v %s", err, out)
 		}
 		if out := admin.MustRun("inspect", dir); strings.Count(out, "member since") != 1 {

@@ -212,7 +212,7 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.expectVoters("queue-0", "queue-1", "queue-2")
 	ids = append(ids, c.submitCalls(20)...)
 	c.waitForEqualState("queue-0", "queue-1", "queue-2")
-	if out := c.mustRunCommand("add", "queue-1", "queue-2"); !strings.Contains(out, "votes") {
+	if out := c.mustRunCommand("add", "queue-1", "queue-2"); !strings.Contains(out, "is now a voter") {
 		// repeating the command is a no-op
 		t.Errorf("repeated: %s", out)
 	}
@@ -325,7 +325,7 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 		Name: "queue-9", RaftAddress: addresses[0], APIAddress: addresses[1], RoutesAddress: addresses[2],
 	})
 	out, err := c.runCommand("replace", "queue-0", "queue-9", "--wait", "3s")
-	if err == nil || !strings.Contains(out, "queue-9 does not vote yet") {
+	if err == nil || !strings.Contains(out, "queue-9 is not a voter yet") {
 		t.Errorf("%v: %s", err, out)
 	}
 	c.expectVoters("queue-0", "queue-1", "queue-2")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/operate/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/shared/progress"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -52,7 +53,7 @@ func runBackup(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if _, err := os.Stat(path); path != stdioPath && err == nil && !inv.force {
-		return fmt.Errorf("%s exists (--force replaces it)", path)
+		return fmt.Errorf("%s already exists; use --force to replace it", path)
 	}
 	client, err := inv.newClient()
 	if err != nil {
@@ -61,25 +62,29 @@ func runBackup(ctx context.Context, inv *invocation) error {
 	ctx, cancel := context.WithTimeout(ctx, inv.timeout)
 	defer cancel()
 	start := time.Now()
+	indicator := progress.Start(inv.Err, "Backing up")
 	var header backup.Header
 	summaryOut := inv.Out
 	if path == stdioPath {
 		summaryOut = inv.Err
-		header, err = backUpToStream(ctx, client, inv.Out)
+		header, err = backUpToStream(ctx, client, inv.Out, indicator)
 	} else {
-		header, err = backUpToFile(ctx, client, path)
+		header, err = backUpToFile(ctx, client, path, indicator)
 	}
+	indicator.Stop()
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(summaryOut, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n",
+	fmt.Fprintf(summaryOut, "backed up installation %s up to entry %d (term %d) from %s: %d bytes in %s\n",
 		header.Installation, header.Index, header.Term, header.Node, header.Size,
 		time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
 // backUpToFile downloads a backup into a temporary file and renames it to path when it is complete.
-func backUpToFile(ctx context.Context, client *clusterClient, path string) (header backup.Header, err error) {
+func backUpToFile(
+	ctx context.Context, client *clusterClient, path string, indicator *progress.Indicator,
+) (header backup.Header, err error) {
 	partialPath := path + ".partial"
 	err = client.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
@@ -87,9 +92,9 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 		f, err := os.OpenFile(partialPath, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
 			// The first result means "done": if it is true, retryOnLeader does not retry.
-			return true, fmt.Errorf("making the backup's file: %w", err)
+			return true, fmt.Errorf("creating the backup file: %w", err)
 		}
-		header, err = downloadBackup(ctx, client, leader, f)
+		header, err = downloadBackup(ctx, client, leader, f, indicator)
 		if err == nil {
 			err = f.Sync()
 			if err != nil {
@@ -106,7 +111,7 @@ func backUpToFile(ctx context.Context, client *clusterClient, path string) (head
 		return header, errors.Join(err, os.RemoveAll(partialPath))
 	}
 	if err := os.Rename(partialPath, path); err != nil {
-		return header, fmt.Errorf("naming the backup: %w", err)
+		return header, fmt.Errorf("renaming the backup file: %w", err)
 	}
 	return header, nil
 }
@@ -124,13 +129,15 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 }
 
 // backUpToStream downloads a backup to out. It retries only while nothing has been written.
-func backUpToStream(ctx context.Context, client *clusterClient, out io.Writer) (header backup.Header, err error) {
+func backUpToStream(
+	ctx context.Context, client *clusterClient, out io.Writer, indicator *progress.Indicator,
+) (header backup.Header, err error) {
 	counter := &countingWriter{dst: out}
 	err = client.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
 	) (bool, error) {
 		var err error
-		header, err = downloadBackup(ctx, client, leader, counter)
+		header, err = downloadBackup(ctx, client, leader, counter, indicator)
 		return err == nil || counter.bytesWritten > 0, err
 	})
 	return header, err
@@ -140,6 +147,7 @@ func backUpToStream(ctx context.Context, client *clusterClient, out io.Writer) (
 // checksum.
 func downloadBackup(
 	ctx context.Context, client *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer,
+	indicator *progress.Indicator,
 ) (header backup.Header, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -163,16 +171,17 @@ func downloadBackup(
 	if err != nil {
 		return header, err
 	}
+	indicator.StartTransfer(int64(header.Size))
 	checksum := sha256.New()
+	sink := io.MultiWriter(backupWriter, checksum, indicator)
 	for stream.Receive() {
 		if trailer := stream.Msg().GetEnd(); trailer != nil {
 			if !bytes.Equal(trailer.GetSha256(), checksum.Sum(nil)) {
-				return header, fmt.Errorf("checking what arrived: %w", backup.ErrInvalid)
+				return header, fmt.Errorf("checksum mismatch in the received data: %w", backup.ErrInvalid)
 			}
 			return header, backupWriter.Close()
 		}
-		checksum.Write(stream.Msg().GetData())
-		if _, err := backupWriter.Write(stream.Msg().GetData()); err != nil {
+		if _, err := sink.Write(stream.Msg().GetData()); err != nil {
 			return header, fmt.Errorf("writing the backup: %w", err)
 		}
 	}
@@ -202,7 +211,7 @@ func runRestore(_ context.Context, inv *invocation) error {
 		isMember = isMember || m.Name == inv.Name
 	}
 	if !isMember {
-		return usagef("%s (QUEUE_NAME) is not among QUEUE_MEMBERS", inv.Name)
+		return usagef("%s (QUEUE_NAME) is not listed in QUEUE_MEMBERS", inv.Name)
 	}
 	source := inv.In
 	if path != stdioPath {
@@ -237,10 +246,10 @@ func runRestore(_ context.Context, inv *invocation) error {
 	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrDirNotEmpty) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
 	} else if err != nil {
-		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)
+		return fmt.Errorf("%w (if the directory was empty before, empty it again before you retry)", err)
 	}
-	inv.printLine("%s of %s: installation %s as of entry %d, %s",
+	inv.printLine("restored %s for node %s: installation %s as of entry %d, %s",
 		inv.dataDir, inv.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
-	inv.printLine("give every other member the same file in the same way, then start all of them")
+	inv.printLine("restore the same file on every other member, then start all of them")
 	return nil
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // errNoLeader means that none of the responding nodes is the leader.
-var errNoLeader = errors.New("no node leads")
+var errNoLeader = errors.New("the cluster has no leader")
 
 // clusterClient calls the AdminService of the queue nodes. Each kind of SlimFaas process, or role (edge,
 // queue or scaler), authenticates with its own token. The client uses that of the queue role.
@@ -71,7 +71,7 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 		client.addEndpoint(localAddress(inv.APIListenAddress))
 	}
 	if len(client.endpoints) == 0 {
-		return nil, usagef("no API is known: give --api or set QUEUE_MEMBERS")
+		return nil, usagef("no node address given: use --api or set QUEUE_MEMBERS")
 	}
 	var protocols http.Protocols
 	protocols.SetHTTP2(tlsConfig != nil)
@@ -160,7 +160,7 @@ func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStat
 	defer cancel()
 	response, err := c.adminClient(endpoint).Node(ctx, newRequest(c, &wire.NodeRequest{}))
 	if err != nil {
-		return nodeStatus{endpoint: endpoint, err: fmt.Errorf("asking %s: %w", endpoint, err)}
+		return nodeStatus{endpoint: endpoint, err: fmt.Errorf("querying %s: %w", endpoint, err)}
 	}
 	return nodeStatus{endpoint: endpoint, response: response.Msg}
 }
@@ -210,7 +210,7 @@ func (c *clusterClient) retryOnLeader(ctx context.Context, step leaderStep) erro
 			}
 		}
 		if !notify.Sleep(ctx, retryInterval) {
-			return fmt.Errorf("giving up (%w); last: %w", ctx.Err(), lastErr)
+			return fmt.Errorf("giving up (%w); last error: %w", ctx.Err(), lastErr)
 		}
 	}
 }

@@ -103,8 +103,8 @@ func (inv *invocation) addMembers(
 					}
 				}
 				if len(resultingVoters)%2 == 0 && !allowEven {
-					return true, usagef("%d voters would be the result (%s): an even number survives no more deaths than one less; "+
-						"add another one with the same command, or say --allow-even",
+					return true, usagef("this would result in %d voters (%s), and an even number adds no fault tolerance; "+
+						"add one more node in the same command, or use --allow-even",
 						len(resultingVoters), strings.Join(resultingVoters, ", "))
 				}
 				voterCountChecked = true
@@ -115,7 +115,7 @@ func (inv *invocation) addMembers(
 				existing.GetRaftAddress() == m.GetRaftAddress() &&
 				!leaderInfo.GetConfigurationPending() {
 				if !membershipReported {
-					inv.printLine("%s is a member, and gets the log", m.GetName())
+					inv.printLine("%s is a member and is replicating the log", m.GetName())
 				}
 				membershipReported = true
 				return true, nil
@@ -133,7 +133,7 @@ func (inv *invocation) addMembers(
 	}
 	for _, m := range newMembers {
 		if err := inv.promoteMember(ctx, client, m.GetName()); err != nil {
-			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w",
+			return fmt.Errorf("promoting %s (it is still a non-voter; run the command again, or remove the node): %w",
 				m.GetName(), err)
 		}
 	}
@@ -148,9 +148,9 @@ func (inv *invocation) promoteMember(ctx context.Context, client *clusterClient,
 	) (bool, error) {
 		switch member := findMember(leaderInfo, name); {
 		case member == nil:
-			return true, errors.New("it is no member any more")
+			return true, errors.New("it is no longer a member")
 		case member.GetVoter() && !leaderInfo.GetConfigurationPending():
-			inv.printLine("%s votes: %d voters", name, len(voterNames(leaderInfo)))
+			inv.printLine("%s is now a voter (%d voters)", name, len(voterNames(leaderInfo)))
 			return true, nil
 		case member.GetVoter():
 			return false, nil
@@ -161,7 +161,7 @@ func (inv *invocation) promoteMember(ctx context.Context, client *clusterClient,
 			}))
 		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != lastPrintedError {
 			lastPrintedError = err.Error()
-			inv.printLine("%s does not vote yet: %s", name, lastPrintedError)
+			inv.printLine("%s is not a voter yet: %s", name, lastPrintedError)
 		}
 		return false, err
 	})
@@ -199,11 +199,11 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 			case findMember(leaderInfo, name) == nil && leaderInfo.GetConfigurationPending():
 				return false, nil
 			case findMember(leaderInfo, name) == nil && removalRequested:
-				inv.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away",
+				inv.printLine("%s was removed (%d voters remain); stop it and delete its data directory",
 					name, len(voterNames(leaderInfo)))
 				return true, nil
 			case findMember(leaderInfo, name) == nil:
-				inv.printLine("%s is no member", name)
+				inv.printLine("%s is not a member", name)
 				return true, nil
 			// GetNode is the name of the responding node, which here is the leader.
 			case leaderInfo.GetCluster().GetNode() == name:
@@ -211,7 +211,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 				if err != nil {
 					return true, err
 				}
-				inv.printLine("%s leads: %s takes over", name, successor)
+				inv.printLine("transferring leadership from %s to %s", name, successor)
 				_, err = leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: successor}))
 				return false, err
 			}
@@ -237,10 +237,10 @@ func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bo
 	})
 	switch {
 	case len(remainingVoters) == 0:
-		return usagef("nobody would be left to vote")
+		return usagef("cannot remove all voters")
 	case len(remainingVoters)%2 == 0 && len(remainingVoters) < len(currentVoters) && !allowEven:
-		return usagef("%d voters would be left (%s): an even number survives no more deaths than one less; "+
-			"remove another one with the same command, replace it instead, or say --allow-even",
+		return usagef("this would leave %d voters (%s), and an even number adds no fault tolerance; "+
+			"remove one more node in the same command, use `queue replace`, or use --allow-even",
 			len(remainingVoters), strings.Join(remainingVoters, ", "))
 	}
 	return nil
@@ -261,7 +261,7 @@ func chooseSuccessor(leaderInfo *wire.NodeResponse, statuses []nodeStatus, names
 		}
 	}
 	if successor == "" {
-		return "", errors.New("it leads, and no voter that stays answers")
+		return "", errors.New("it is the leader, and none of the remaining voters responds")
 	}
 	return successor, nil
 }
@@ -277,7 +277,7 @@ func runReplace(ctx context.Context, inv *invocation) error {
 	}
 	if newMembers[0].GetName() == oldName {
 		return usagef(
-			"the new node needs a name of its own: under %q the others would believe that it has what the old one had", oldName)
+			"the new node needs a new name: as %q, the other nodes would assume that it has the old node's data", oldName)
 	}
 	client, err := inv.newClient()
 	if err != nil {
@@ -291,10 +291,10 @@ func runReplace(ctx context.Context, inv *invocation) error {
 		currentVoters := voterNames(leaderInfo)
 		switch {
 		case findMember(leaderInfo, oldName) == nil && findMember(leaderInfo, newMembers[0].GetName()) == nil:
-			return true, usagef("%s is no member (%s are)", oldName, strings.Join(currentVoters, ", "))
+			return true, usagef("%s is not a member (voters: %s)", oldName, strings.Join(currentVoters, ", "))
 		case len(currentVoters) < 3 && !inv.allowEvenVoters:
-			return true, usagef("%d voters: the cluster would stand on two for a moment, where the death of either stops it; "+
-				"say --allow-even if it may", len(currentVoters))
+			return true, usagef("the cluster has only %d voters, so one failure during the replacement can stop it; "+
+				"use --allow-even to accept that risk", len(currentVoters))
 		}
 		return true, nil
 	})
@@ -325,10 +325,10 @@ func runTransfer(ctx context.Context, inv *invocation) error {
 		currentLeader := leaderInfo.GetCluster().GetNode()
 		switch {
 		case inv.transferTarget == currentLeader:
-			inv.printLine("%s leads", currentLeader)
+			inv.printLine("%s is the leader", currentLeader)
 			return true, nil
 		case inv.transferTarget == "" && previousLeader != "" && currentLeader != previousLeader:
-			inv.printLine("%s leads, %s did", currentLeader, previousLeader)
+			inv.printLine("%s is the leader (previously %s)", currentLeader, previousLeader)
 			return true, nil
 		case len(voterNames(leaderInfo)) == 1:
 			return true, ExitError{ExitFailed, fmt.Errorf("%s is the only voter", currentLeader)}

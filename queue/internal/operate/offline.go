@@ -93,7 +93,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return fmt.Errorf("looking at %s: %w", path, err)
+		return fmt.Errorf("reading %s: %w", path, err)
 	}
 	var report *inspectReport
 	if info.IsDir() {
@@ -110,7 +110,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 		inv.printInspectReport(report)
 	}
 	if dirReport := report.Directory; err == nil && dirReport != nil && len(dirReport.Problems) > 0 {
-		return fmt.Errorf("%s is not as it should be; docs/operations/queue.md says what to do about it", dirReport.Path)
+		return fmt.Errorf("found problems in %s; see docs/operations/queue.md for how to repair them", dirReport.Path)
 	}
 	return err
 }
@@ -119,7 +119,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 func withTempDir(fn func(dir string) error) (err error) {
 	dir, err := os.MkdirTemp("", "queue-inspect-")
 	if err != nil {
-		return fmt.Errorf("making a scratch directory: %w", err)
+		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	return fn(dir)
@@ -193,19 +193,19 @@ func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
 
 func (inv *invocation) printInspectReport(report *inspectReport) {
 	if b := report.Backup; b != nil {
-		inv.printLine("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum right", b.Node, b.Version,
+		inv.printLine("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum OK", b.Node, b.Version,
 			time.UnixMilli(b.CreatedUnixMs).UTC().Format(time.RFC3339), b.Index, b.Term, b.Size)
 	}
 	if dirReport := report.Directory; dirReport != nil {
 		node := dirReport.NodeName
 		if node == "" {
-			node = "nobody yet"
+			node = "no node yet"
 		}
 		inv.printLine("%s belongs to %s", dirReport.Path, node)
 		inv.printLine("term %d, voted for %q in term %d", dirReport.CurrentTerm, dirReport.VotedFor, dirReport.LastVoteTerm)
 		inv.printLine("log %d to %d (last term %d), file of %d bytes",
 			dirReport.FirstLogIndex, dirReport.LastLogIndex, dirReport.LastLogTerm, dirReport.LogFileBytes)
-		inv.printLine("payloads that the state has in the log only: %d bytes", dirReport.LogPayloadBytes)
+		inv.printLine("payloads stored only in the log: %d bytes", dirReport.LogPayloadBytes)
 		for _, s := range dirReport.Snapshots {
 			inv.printLine("snapshot %s: entry %d, term %d, %d bytes", s.ID, s.Index, s.Term, s.Size)
 		}
@@ -248,28 +248,28 @@ func runRecover(_ context.Context, inv *invocation) error {
 	inv.printInspectReport(report)
 	dirReport := report.Directory
 	if report.Installation == "" {
-		return errors.New("the directory holds no installation: there is nothing to go on with")
+		return errors.New("the directory contains no installation, so there is nothing to recover")
 	}
 	inv.printLine("")
 	node := dirReport.NodeName
 	if node == "" {
 		node = inv.Name // the directory does not record its node's name, so fall back to QUEUE_NAME
 	}
-	inv.printLine("%s becomes the only member, with everything up to entry %d. "+
-		"Lost is what the others had above it; nobody can say how much.", node, report.Index)
-	inv.printLine("The data directories of the other members must never be started again: " +
-		"empty them, and add the nodes under new names.")
+	inv.printLine("%s will become the only member, with all data up to entry %d. "+
+		"Any later entries on the other nodes will be lost.", node, report.Index)
+	inv.printLine("Never start the other members on their old data directories: " +
+		"empty the directories and add the nodes under new names.")
 	// The --installation flag gives the ID in advance, in place of the prompt.
 	confirmation := inv.confirmedInstallationID
 	if confirmation == "" {
-		fmt.Fprint(inv.Out, "Type the installation id to go on: ")
+		fmt.Fprint(inv.Out, "Type the installation ID to continue: ")
 		confirmation, err = bufio.NewReader(inv.In).ReadString('\n')
 		if err != nil && confirmation == "" {
-			return fmt.Errorf("reading the installation id: %w", err)
+			return fmt.Errorf("reading the installation ID: %w", err)
 		}
 	}
 	if strings.TrimSpace(confirmation) != report.Installation {
-		return errors.New("that is not the installation id: nothing was changed")
+		return errors.New("the installation ID does not match; nothing was changed")
 	}
 	// If QUEUE_MEMBERS (inv.Members) lists this node, its addresses there replace those in the Raft log.
 	var self raftnode.Member
@@ -282,7 +282,7 @@ func runRecover(_ context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.printLine("%s is alone, at entry %d of term %d. Start it, look at it with `queue status`, "+
-		"then `queue add` the others.", result.Member.Name, result.Index, result.Term)
+	inv.printLine("%s is now the only member, at entry %d of term %d. Start it, check it with `queue status`, "+
+		"then add the other nodes with `queue add`.", result.Member.Name, result.Index, result.Term)
 	return nil
 }

@@ -131,7 +131,7 @@ func findCommand(name string) (command, bool) {
 func Run(ctx context.Context, args []string, settings Settings, streams Streams) error {
 	command, ok := findCommand(args[0])
 	if !ok {
-		return usagef("%q is no command", args[0])
+		return usagef("unknown command %q", args[0])
 	}
 	inv := &invocation{
 		Settings: settings, Streams: streams,
@@ -144,7 +144,7 @@ func Run(ctx context.Context, args []string, settings Settings, streams Streams)
 			if errors.Is(err, flag.ErrHelp) {
 				return inv.printHelp(command, flags)
 			}
-			return usagef("queue %s: %w; `queue %s --help` explains", command.name, err, command.name)
+			return usagef("queue %s: %w; see `queue %s --help`", command.name, err, command.name)
 		}
 		unparsedArgs = flags.Args()
 		if len(unparsedArgs) > 0 {
@@ -166,10 +166,10 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 		f.StringVar(&inv.dataDir, "data-dir", inv.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
 	} else {
 		f.StringVar(&inv.apiEndpoints, "api", "",
-			"APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
+			"comma-separated node addresses, as host:port or URLs (default: QUEUE_MEMBERS and QUEUE_API_ADDRESS)")
 		f.StringVar(&inv.secretsDir, "secrets", inv.SecretsDir,
 			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
-		f.DurationVar(&inv.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
+		f.DurationVar(&inv.timeout, "wait", defaultTimeout(command.name), "how long to retry before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":
@@ -178,22 +178,22 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 		f.BoolVar(&inv.jsonOutput, "json", false, "print JSON")
 		f.BoolVar(&inv.printAsEnvValue, "env", false, "print a value for QUEUE_MEMBERS")
 	case "add":
-		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&inv.addAsNonVoter, "non-voter", false, "leave them non-voters")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "allow an even number of voters")
+		f.BoolVar(&inv.addAsNonVoter, "non-voter", false, "add the nodes as non-voters")
 	case "remove":
-		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&inv.force, "force", false, "also if the remaining voters do not answer")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "allow an even number of voters")
+		f.BoolVar(&inv.force, "force", false, "remove even if the remaining voters do not respond")
 	case "replace":
-		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also in a cluster of one, which is then two for a moment")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "allow replacing a node in a cluster of fewer than three voters")
 	case "transfer":
 		f.StringVar(&inv.transferTarget, "to", "",
-			"`name` of the voter that shall lead (default: whoever has most of the log)")
+			"`name` of the voter to make leader (default: the most up-to-date voter)")
 	case "backup":
 		f.BoolVar(&inv.force, "force", false, "replace FILE if it exists")
 	case "restore":
 		f.BoolVar(&inv.keepOldData, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":
-		f.StringVar(&inv.confirmedInstallationID, "installation", "", "the installation `id`, instead of typing it")
+		f.StringVar(&inv.confirmedInstallationID, "installation", "", "confirm with this installation `ID` instead of at the prompt")
 	}
 	return f
 }
@@ -214,8 +214,8 @@ func (inv *invocation) printHelp(command command, flags *flag.FlagSet) error {
 	fmt.Fprintf(inv.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.argsUsage, command.help)
 	flags.SetOutput(inv.Out)
 	flags.PrintDefaults()
-	fmt.Fprintf(inv.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations/queue.md.\n",
-		map[bool]string{true: ", 3 answers and is not whole"}[command.name == "status"])
+	fmt.Fprintf(inv.Out, "\nExit status: 0 success, 1 failure, 2 usage error%s. See docs/operations/queue.md.\n",
+		map[bool]string{true: ", 3 cluster degraded"}[command.name == "status"])
 	return nil
 }
 

@@ -83,7 +83,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		for _, status := range statuses {
 			errs = append(errs, status.err)
 		}
-		return summary, nil, fmt.Errorf("no node answers: %w", errors.Join(errs...))
+		return summary, nil, fmt.Errorf("no node responded: %w", errors.Join(errs...))
 	}
 	responsesByName, errorsByAddress := map[string]*wire.NodeResponse{}, map[string]error{}
 	for _, status := range statuses {
@@ -104,7 +104,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		problems = append(problems, errNoLeader)
 	}
 	if summary.HasPendingChange {
-		problems = append(problems, errors.New("a change of the membership is not committed"))
+		problems = append(problems, errors.New("a membership change is not yet committed"))
 	}
 	for _, m := range cluster.GetMembers() {
 		row := memberStatus{
@@ -127,7 +127,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		} else {
 			err := errorsByAddress[m.GetApiAddress()]
 			if err == nil {
-				err = errors.New("no answer")
+				err = errors.New("no response")
 			}
 			row.Error = err.Error()
 			problems = append(problems, fmt.Errorf("%s: %w", m.GetName(), err))
@@ -182,7 +182,7 @@ func runStatus(ctx context.Context, inv *invocation) error {
 func (inv *invocation) printStatusTable(summary clusterStatus) {
 	leader := summary.Leader
 	if leader == "" {
-		leader = "nobody"
+		leader = "none"
 	}
 	inv.printLine("installation %s   leader %s   term %d   committed %d",
 		summary.InstallationID, leader, summary.Term, summary.CommitIndex)

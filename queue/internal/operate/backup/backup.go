@@ -140,7 +140,7 @@ func (r *Reader) verifyChecksum() error {
 		return fmt.Errorf("reading the backup's checksum: %w", errors.Join(ErrInvalid, err))
 	}
 	if [sha256.Size]byte(r.checksum.Sum(nil)) != storedChecksum {
-		return fmt.Errorf("checking the backup: its bytes are not those that were written: %w", ErrInvalid)
+		return fmt.Errorf("checksum mismatch: %w", ErrInvalid)
 	}
 	return io.EOF
 }
