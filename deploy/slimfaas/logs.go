@@ -6,26 +6,35 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // extendLogsCommand makes the `logs NAME [RUN]` command c also show logs that the API of the edge (the proxy)
 // does not serve, such as those of SlimFaas' own programs: edge, queue and scaler. Those logs are kept by
-// whatever runs the processes, so the command calls kubectl, tail or docker, depending on the installation.
+// whatever runs the processes, so the command calls kubectl or docker, or reads the files of a local stack.
 func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
-	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
-	c.RunE = func(c *cobra.Command, args []string) error {
+	c.Long = c.Short + `.
+
+The names edge, queue and scaler select the logs of those SlimFaas components.`
+	run := func(c *cobra.Command, args []string) error {
 		var edgeErr error
 		if !componentNamePattern.MatchString(args[0]) {
 			edgeErr = runViaEdge(c, args)
@@ -34,66 +43,139 @@ func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 				return edgeErr
 			}
 		}
-		follow, _ := c.Flags().GetBool("follow") // cannot fail: the command defines both flags
-		tailLines, _ := c.Flags().GetInt("tail")
-		commands, err := connector.logCommands(c.Context(), args[0], tailLines, follow)
+		query := url.Values{}
+		for _, name := range []string{"tail", "follow", "since", "timestamps"} {
+			query.Set(name, c.Flag(name).Value.String())
+		}
+		options, err := logquery.Parse(query, time.Now())
+		if err != nil {
+			return err
+		}
+		group, ctx := errgroup.WithContext(c.Context())
+		readers, err := connector.logReaders(ctx, c, args[0], options)
 		if err != nil {
 			return cmp.Or(edgeErr, err)
 		}
-		var group errgroup.Group
-		if !follow {
+		if !options.Follow {
 			group.SetLimit(1)
 		}
-		for _, argv := range commands {
-			group.Go(func() error { return runLogCommand(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), argv) })
+		for _, read := range readers {
+			group.Go(read)
 		}
 		return group.Wait()
 	}
+	c.RunE = func(c *cobra.Command, args []string) error { return connector.runWithTailHint(c, args, run) }
 }
 
-func runLogCommand(ctx context.Context, out, stderr io.Writer, argv []string) error {
+// runWithTailHint calls run, and explains -n if it has a number that was probably meant as in `docker logs -n`.
+// A number is also a valid namespace, so the hint appears only if nothing was found there.
+func (connector *edgeConnector) runWithTailHint(
+	c *cobra.Command, args []string, run func(*cobra.Command, []string) error,
+) error {
+	namespace := connector.kubernetesNamespace
+	if _, err := strconv.ParseUint(namespace, 10, 32); err != nil {
+		return run(c, args)
+	}
+	var hasOutput atomic.Bool
+	out := c.OutOrStdout()
+	c.SetOut(writerFunc(func(text []byte) (int, error) {
+		hasOutput.Store(true)
+		return out.Write(text)
+	}))
+	err := run(c, args)
+	if connector.tunnelClosed != nil || hasOutput.Load() { // SlimFaas runs in that namespace
+		return err
+	}
+	hint := fmt.Sprintf("-n selects a Kubernetes namespace; to show the last %s lines, use --tail %[1]s", namespace)
+	if err != nil {
+		return fmt.Errorf("%s (%w)", hint, err)
+	}
+	fmt.Fprintln(c.ErrOrStderr(), hint) // kubectl succeeds if no pod matches
+	return nil
+}
+
+// logReaders returns functions that each print one log of a function or component to the output of c.
+func (connector *edgeConnector) logReaders(
+	ctx context.Context, c *cobra.Command, name string, options logquery.Options,
+) ([]func() error, error) {
+	if connector.kubernetesNamespace != "" {
+		selector, err := connector.kubectlTarget(ctx, name)
+		argv := slices.Concat([]string{"kubectl", "logs", "--all-containers", "--prefix"},
+			logFlags(options, "--since-time"), selector)
+		return []func() error{func() error { return runLogCommand(ctx, c, argv) }}, err
+	}
+	// A local stack is a SlimFaas that runs as plain processes. Use the first one found for the working
+	// directory.
+	if stacks := localStacks(ctx, connector.environ); len(stacks) > 0 {
+		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
+		return logFileReaders(ctx, c.OutOrStdout(), files, options), err
+	}
+	containers, err := containersOf(ctx, name)
+	var readers []func() error
+	for _, id := range containers {
+		argv := slices.Concat([]string{"docker", "logs"}, logFlags(options, "--since"), []string{id})
+		readers = append(readers, func() error { return runLogCommand(ctx, c, argv) })
+	}
+	return readers, err
+}
+
+// logFlags translates options for `kubectl logs` and `docker logs`, which differ only in the name of sinceFlag.
+func logFlags(options logquery.Options, sinceFlag string) []string {
+	flags := []string{"--tail", strconv.Itoa(options.TailLines)}
+	if !options.Since.IsZero() {
+		flags = append(flags, sinceFlag, options.Since.UTC().Format(time.RFC3339Nano))
+	}
+	if options.Timestamps {
+		flags = append(flags, "--timestamps")
+	}
+	if options.Follow {
+		flags = append(flags, "--follow")
+	}
+	return flags
+}
+
+func runLogCommand(ctx context.Context, c *cobra.Command, argv []string) error {
 	reader := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	reader.Stdout, reader.Stderr = out, stderr
+	reader.Stdout, reader.Stderr = c.OutOrStdout(), c.ErrOrStderr()
 	if err := reader.Run(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("reading the log with %s: %w", argv[0], err)
 	}
 	return nil
 }
 
-// logCommands returns the command lines that print the logs of a function or component.
-func (connector *edgeConnector) logCommands(
-	ctx context.Context, name string, tailLines int, follow bool,
-) ([][]string, error) {
-	tailArg := strconv.Itoa(tailLines)
-	if connector.kubernetesNamespace != "" {
-		selector, err := connector.kubectlTarget(ctx, name)
-		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", tailArg}, selector...)
-		if follow {
-			argv = append(argv, "--follow")
-		}
-		return [][]string{argv}, err
+// logFileReaders returns functions that each copy one of the files to out. If there are several, a header
+// names the file whenever the output switches to another one, as in tail(1).
+func logFileReaders(ctx context.Context, out io.Writer, files []string, options logquery.Options) []func() error {
+	var mu sync.Mutex // guards out and lastFile
+	var lastFile string
+	var readers []func() error
+	for _, file := range files {
+		write := writerFunc(func(text []byte) (int, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			if len(files) > 1 && file != lastFile {
+				if lastFile != "" {
+					fmt.Fprintln(out)
+				}
+				fmt.Fprintf(out, "==> %s <==\n", file)
+				lastFile = file
+			}
+			return out.Write(text)
+		})
+		readers = append(readers, func() error {
+			if err := process.CopyLogFile(ctx, write, file, options, nil); err != nil && ctx.Err() == nil {
+				return fmt.Errorf("%s: %w", file, err)
+			}
+			return nil
+		})
 	}
-	// A local stack is a SlimFaas that runs as plain processes. Use the first one found for the working
-	// directory.
-	if stacks := localStacks(ctx, connector.environ); len(stacks) > 0 {
-		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
-		argv := []string{"tail", "-n", tailArg}
-		if follow {
-			argv = append(argv, "-F")
-		}
-		return [][]string{append(argv, files...)}, err
-	}
-	containers, err := containersOf(ctx, name)
-	var commands [][]string
-	for _, id := range containers {
-		argv := []string{"docker", "logs", "--tail", tailArg, id}
-		if follow {
-			argv = append(argv, "--follow")
-		}
-		commands = append(commands, argv)
-	}
-	return commands, err
+	return readers
 }
+
+// writerFunc adapts a function to io.Writer.
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(text []byte) (int, error) { return f(text) }
 
 // componentNamePattern matches the names of SlimFaas' own programs. In a local stack each process also has a number.
 var componentNamePattern = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
@@ -140,7 +222,7 @@ func logFiles(dir, name string) (files []string, err error) {
 		}
 	}
 	if len(files) == 0 {
-		return nil, fmt.Errorf("%q has printed nothing yet; the logs are in %s", name, dir)
+		return nil, fmt.Errorf("%q has no log yet in %s", name, dir)
 	}
 	return files, nil
 }
@@ -155,8 +237,8 @@ func containersOf(ctx context.Context, name string) ([]string, error) {
 	} {
 		out, err := exec.CommandContext(ctx, "docker", "ps", "-aq", "--filter", filter).Output()
 		if err != nil {
-			return nil, errors.New("no local stack runs in this folder, and Docker does not answer: " +
-				"go to the folder of `make run`, or name a namespace of Kubernetes with -n")
+			return nil, errors.New("no local stack is running for this directory, and Docker is not responding; " +
+				"change to the project's directory, or select a Kubernetes namespace with -n")
 		}
 		for _, id := range strings.Fields(string(out)) {
 			if !strings.Contains(strings.Join(ids, " "), id) {
@@ -165,7 +247,7 @@ func containersOf(ctx context.Context, name string) ([]string, error) {
 		}
 	}
 	if len(ids) == 0 {
-		return nil, fmt.Errorf("there is no container of %q here; `slimfaas ls` lists the functions", name)
+		return nil, fmt.Errorf("no container found for %q; list the functions with `slimfaas ls`", name)
 	}
 	return ids, nil
 }

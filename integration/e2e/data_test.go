@@ -403,9 +403,14 @@ func testDataCLI(data harness.DataClient) {
 		!strings.Contains(header.Get("Content-Disposition"), "notes.json") {
 		data.T.Errorf("the file has the headers %v", header)
 	}
+	cli.Run("data ls typed-1", 0, "  5 B\n")
+	data.Expect("GET files?details=true&prefix=typed-3", "", 200, fmt.Sprintf(
+		`[{"id":"typed-3","expireAtUtcTicks":-1,"size":%d,"contentType":"application/json","fileName":"notes.json"}]`,
+		len(content)))
+	data.Expect("GET files?details=maybe", "", 400, harness.AnyBody)
 	cli.Run("data rm typed-3 --file", 0, "")
-	cli.Run("data ls typed- --file", 0, "There is none.")
-	cli.Run("data get a/b", 2, "is no id")
+	cli.Run("data ls typed- --file", 0, "No items found.")
+	cli.Run("data get a/b", 2, "invalid ID")
 	cli.Run("data put typed-4 @nowhere", 1, "nowhere")
 }
 

@@ -3,9 +3,11 @@ package e2e
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -67,12 +69,21 @@ func TestLogs(t *testing.T) {
 		}
 	}
 	expectNextLine("chapter one")
+	stamped, err := http.Get(c.URL(0) + "/job/reader/" + runID + "/logs?follow&timestamps&since=1h&tail=1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stamped.Body.Close()
 	if err := os.WriteFile(fifoPath, []byte("chapter two\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	expectNextLine("chapter two")
 	expectNextLine("the end")
 	expectNextLine("") // the response ends with the run
+	if text, err := io.ReadAll(stamped.Body); err != nil ||
+		!regexp.MustCompile(`^\S+Z chapter one\n\S+Z chapter two\n\S+Z the end\n`).Match(text) {
+		t.Errorf("following with timestamps gave %q, %v", text, err)
+	}
 	jobs.WaitForRun("reader", runID, "Succeeded")
 	waitForBody("/job/reader/"+runID+"/logs?tail=3", http.StatusOK, "the end")
 
@@ -86,9 +97,20 @@ func TestLogs(t *testing.T) {
 	waitForBody("/logs/library?replica=fn-library-1", http.StatusOK, "\nred shelf 1\n")
 	waitForBody("/logs/library?replica=edge-0", http.StatusNotFound, "edge-0")
 	waitForBody("/logs/library?replica=fn-library-../edge-0", http.StatusNotFound, "")
-	waitForBody("/logs/library?tail=-1", http.StatusBadRequest, "tail is a number")
+	waitForBody("/logs/library?tail=-1", http.StatusBadRequest, "tail must be a number")
 	waitForBody("/logs/nobody", http.StatusNotFound, "")
 	waitForBody("/job/reader/"+strings.Repeat("0", 8)+runID[8:]+"/logs", http.StatusNotFound, "")
+
+	cli := harness.NewCLI(t, c)
+	checkLogTimes(t, cli, "logs reader "+runID, "chapter one", "chapter two")
+	cli.Run("logs library -t --since 1h", 0, "Z red shelf 1\n")
+	cli.Run("logs queue -t --since 1h", 0, "Z --- ")
+	for _, name := range []string{"library", "reader", "queue"} {
+		if out := cli.Run("logs "+name+" --since 2200-01-01T00:00:00Z", 0, ""); out != "" {
+			t.Errorf("%s has lines from the future: %s", name, out)
+		}
+	}
+	waitForBody("/logs/library?since=yesterday", http.StatusBadRequest, "since must be a duration")
 
 	// A cross-site browser request does not count as an operator's, wherever the browser runs.
 	for _, path := range []string{"/logs/library", "/job/reader/" + runID + "/logs"} {
@@ -96,5 +118,17 @@ func TestLogs(t *testing.T) {
 			nil); status != http.StatusNotFound {
 			t.Errorf("a cross-site request to %s got %d %s", path, status, respBody)
 		}
+	}
+}
+
+// checkLogTimes checks that --since, given the time that --timestamps prints for the line later, starts there.
+func checkLogTimes(t *testing.T, cli harness.CLI, command, earlier, later string) {
+	t.Helper()
+	match := regexp.MustCompile(`(\S+) ` + later).FindStringSubmatch(cli.Run(command+" --timestamps", 0, earlier))
+	if match == nil {
+		t.Fatalf("%s prints no time for %q", command, later)
+	}
+	if out := cli.Run(command+" --since "+match[1], 0, later); !strings.HasPrefix(out, later) {
+		t.Errorf("%s --since %s printed:\n%s", command, match[1], out)
 	}
 }

@@ -35,6 +35,9 @@ type asyncCall struct {
 	FinishedAt    *string `json:"FinishedAt"`
 	LastError     *string `json:"LastError"`
 	LastStatus    *int    `json:"LastStatus"`
+	// Method and Path are set only in lists.
+	Method string `json:"Method"`
+	Path   string `json:"Path"`
 }
 
 func (c *asyncCall) tableRow() []string {
@@ -47,14 +50,19 @@ func (c *asyncCall) tableRow() []string {
 	}
 	return []string{
 		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Attempts, c.MaxAttempts), relativeTime(c.EnqueuedAt),
-		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastOutcome,
+		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastOutcome, c.Method, c.Path,
 	}
 }
 
 // callTableHeader returns the column titles for asyncCall.tableRow. timeColumnTitle is the title of the
 // column that shows when the call finished or will be retried.
 func callTableHeader(timeColumnTitle string) []string {
-	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", timeColumnTitle, "LAST ANSWER"}
+	return []string{"ID", "FUNCTION", "STATE", "ATTEMPTS", "SENT", timeColumnTitle, "LAST RESULT"}
+}
+
+// callListHeader is like callTableHeader for a list, which also shows each call's request.
+func callListHeader(timeColumnTitle string) []string {
+	return append(callTableHeader(timeColumnTitle), "METHOD", "PATH")
 }
 
 // relativeTime formats an RFC 3339 time as "in 5s" or "5s ago". It returns "" for nil.
@@ -77,7 +85,7 @@ func relativeTime(timestamp *string) string {
 func printCalls(c *cobra.Command, resp []byte, header []string, limit int, emptyMessage string) error {
 	var calls []asyncCall
 	if err := json.Unmarshal(resp, &calls); err != nil {
-		return fmt.Errorf("reading the calls: %w", err)
+		return fmt.Errorf("decoding the list of calls: %w", err)
 	}
 	if len(calls) == 0 {
 		fmt.Fprintln(c.OutOrStdout(), emptyMessage)
@@ -85,19 +93,19 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 	}
 	rows := [][]string{header}
 	for i := range calls {
-		rows = append(rows, calls[i].tableRow())
+		rows = append(rows, calls[i].tableRow()[:len(header)])
 	}
 	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
 	if len(calls) == limit {
-		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --limit shows more.\n", limit)
+		fmt.Fprintf(c.ErrOrStderr(), "Showing the first %d calls. Raise --limit to see more.\n", limit)
 	}
 	return nil
 }
 
 func addLimitFlag(c *cobra.Command) *int {
-	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
+	return c.Flags().Int("limit", 100, "maximum number of calls to list, up to 1000")
 }
 
 // callsCommand returns the `calls` command, which lists, awaits or cancels async calls.
@@ -116,18 +124,18 @@ With an ID, show the status of that call. Calls that failed permanently are list
 		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "",
-		"only those that are queued, running or waiting (for their time, or another try)")
+		"only calls in this state: queued, running, or waiting (delayed or due for a retry)")
 	limit := addLimitFlag(c)
-	wait := c.Flags().Bool("wait", false, "wait until the call with this id has ended")
-	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all calls of the function that no replica has")
+	wait := c.Flags().Bool("wait", false, "wait until the call with this ID has finished")
+	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all of the function's calls that are not running")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		isID := len(args) == 1 && uuidPattern.MatchString(args[0])
 		switch {
 		case *wait && !isID:
-			return program.UsageErrorf("--wait needs the id of a call, as `slimfaas call --async` prints it")
+			return program.UsageErrorf("--wait requires a call ID, which `slimfaas call --async` prints")
 		case *cancel && len(args) == 0:
-			return program.UsageErrorf("--cancel needs the name of a function, or the id of a call")
+			return program.UsageErrorf("--cancel requires a function name or a call ID")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if isID {
@@ -156,7 +164,7 @@ With an ID, show the status of that call. Calls that failed permanently are list
 			case len(args) == 1 && string(resp) == "[]" && !e.hasFunction(ctx, args[0]):
 				return e.UnknownFunctionError(ctx, args[0])
 			}
-			return printCalls(c, resp, callTableHeader("NEXT TRY"), *limit, "No call waits or runs.")
+			return printCalls(c, resp, callListHeader("NEXT ATTEMPT"), *limit, "No pending calls.")
 		})
 	}
 	return c
@@ -190,14 +198,14 @@ func (e *Edge) cancelCalls(
 // showOrCancelCall cancels the call with the given ID or prints its status, optionally after waiting for it
 // to finish.
 func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
-	errNoSuchCall := fmt.Errorf("there is no call %s (any more)", id)
+	errNoSuchCall := fmt.Errorf("call %s not found; its status may have expired", id)
 	if cancel {
 		err := e.DoJSON(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
 		if isNotFound(err) {
 			return errNoSuchCall
 		}
 		if err == nil {
-			fmt.Fprintf(c.OutOrStdout(), "%s is cancelled\n", id)
+			fmt.Fprintf(c.OutOrStdout(), "call %s cancelled\n", id)
 		}
 		return err
 	}
@@ -210,7 +218,7 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 	case asJSON:
 		return PrintJSON(c.OutOrStdout(), resp)
 	}
-	return printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("END"), 0, "")
+	return printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("FINISHED"), 0, "")
 }
 
 // fetchStatus returns the status of a call or run. If wait is true, it long-polls until the call or run has

@@ -28,9 +28,9 @@ type requestOptions struct {
 
 func addRequestFlags(c *cobra.Command) *requestOptions {
 	r := &requestOptions{cmd: c}
-	c.Flags().StringVarP(&r.method, "request", "X", "", "method; without it GET, or POST with a body")
-	c.Flags().StringVarP(&r.bodyArg, "data", "d", "", "body: the text itself, @FILE, or @- for standard input")
-	c.Flags().StringArrayVarP(&r.headers, "header", "H", nil, "a header, as in 'Name: value'")
+	c.Flags().StringVarP(&r.method, "request", "X", "", "HTTP `method` (default GET, or POST with --data)")
+	c.Flags().StringVarP(&r.bodyArg, "data", "d", "", "request `body`: TEXT, @FILE, or @- for standard input")
+	c.Flags().StringArrayVarP(&r.headers, "header", "H", nil, "request `header` as 'Name: value' (repeatable)")
 	return r
 }
 
@@ -41,7 +41,7 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 		name, value, ok := strings.Cut(line, ":")
 		name = strings.TrimSpace(name)
 		if !ok || name == "" {
-			return "", nil, nil, program.UsageErrorf("-H %q is no header; write 'Name: value'", line)
+			return "", nil, nil, program.UsageErrorf("invalid header %q: use the form 'Name: value'", line)
 		}
 		header.Add(name, strings.TrimSpace(value))
 	}
@@ -56,7 +56,7 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 		default:
 			content, err := os.ReadFile(file)
 			if err != nil {
-				return "", nil, nil, fmt.Errorf("reading the body: %w", err)
+				return "", nil, nil, fmt.Errorf("reading the request body: %w", err)
 			}
 			body = bytes.NewReader(content)
 		}
@@ -89,8 +89,8 @@ With --async, queue the call and print its ID, which "slimfaas calls ID" accepts
 		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	options := addRequestFlags(c)
-	includeHeader := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
-	async := c.Flags().Bool("async", false, "put the call into the queue, and print its id")
+	includeHeader := c.Flags().BoolP("include", "i", false, "include the response status and headers in the output")
+	async := c.Flags().Bool("async", false, "queue the call and print its ID")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		method, header, body, err := options.build()
 		if err != nil {
@@ -122,10 +122,10 @@ With --async, queue the call and print its ID, which "slimfaas calls ID" accepts
 				fmt.Fprintln(out, resp.Header.Get("SlimFaas-Element-Id"))
 			}
 			if _, err := io.Copy(out, resp.Body); err != nil {
-				return fmt.Errorf("reading the function's answer: %w", err)
+				return fmt.Errorf("reading the function's response: %w", err)
 			}
 			if resp.StatusCode >= http.StatusBadRequest {
-				return errors.New("the answer is " + resp.Status)
+				return errors.New("the function responded with " + resp.Status)
 			}
 			return nil
 		})
@@ -155,7 +155,7 @@ func (cs commandSet) publishCommand() *cobra.Command {
 		Short:             "Publish an event to its subscribers",
 		Long:              "Send an event to the replicas of all subscribed functions, and list the deliveries.",
 		Example:           `  slimfaas publish order-created /events -d '{"id":7}'`,
-		Args:              ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"),
+		Args:              ArgsBetween(1, 2, "missing event name, as in `slimfaas publish order-created /events`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	options := addRequestFlags(c)
@@ -178,14 +178,14 @@ func (cs commandSet) publishCommand() *cobra.Command {
 			defer resp.Body.Close()
 			switch err := checkResponse(resp); {
 			case isNotFound(err):
-				return fmt.Errorf("nobody subscribes to %q, or not for this caller; "+
-					"the annotation SlimFaas/SubscribeEvents subscribes a function", args[0])
+				return fmt.Errorf("event %q has no subscribers that this caller may reach; "+
+					"subscribe a function with the annotation SlimFaas/SubscribeEvents", args[0])
 			case err != nil:
 				return err
 			}
 			var deliveries json.RawMessage
 			if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&deliveries); err != nil {
-				return fmt.Errorf("reading who got it: %w", err)
+				return fmt.Errorf("decoding the list of deliveries: %w", err)
 			}
 			if *asJSON {
 				return PrintJSON(c.OutOrStdout(), deliveries)
@@ -208,14 +208,14 @@ func printDeliveries(out io.Writer, deliveries []byte) error {
 		DurationMs int    `json:"DurationMs"`
 	}
 	if err := json.Unmarshal(deliveries, &results); err != nil {
-		return fmt.Errorf("reading who got it: %w", err)
+		return fmt.Errorf("decoding the list of deliveries: %w", err)
 	}
 	if len(results) == 0 {
-		fmt.Fprintln(out, "Nobody got it: an event reaches the subscribers that are awake.")
+		fmt.Fprintln(out, "No deliveries: events only reach subscribers that are awake.")
 		return nil
 	}
 	failedCount := 0
-	rows := [][]string{{"FUNCTION", "REPLICA", "ANSWER", "TOOK", "ERROR"}}
+	rows := [][]string{{"FUNCTION", "REPLICA", "STATUS", "DURATION", "ERROR"}}
 	for _, d := range results {
 		if d.Error != "" {
 			failedCount++

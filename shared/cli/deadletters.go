@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -51,13 +50,13 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 			resp, err := json.Marshal(deadLetters)
 			switch {
 			case err != nil:
-				return fmt.Errorf("putting the calls together: %w", err)
+				return fmt.Errorf("encoding the dead letters: %w", err)
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), deadLetters)
 			case len(args) == 1 && len(deadLetters) == 0 && !e.hasFunction(ctx, args[0]):
 				return e.UnknownFunctionError(ctx, args[0])
 			}
-			return printCalls(c, resp, callTableHeader("DEAD"), *limit, "There are no dead letters.")
+			return printCalls(c, resp, callListHeader("FAILED"), *limit, "No dead letters found.")
 		})
 	}
 	return c
@@ -103,12 +102,12 @@ func (cs commandSet) redriveCommand() *cobra.Command {
   slimfaas dead-letters redrive api ID`,
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 2,
-			"name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
+			"missing function name; list the dead letters with `slimfaas dead-letters ls`"),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.redriveOrPurge(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s will be delivered again\n", pluralize(n, "dead letter"), args[0])
+			fmt.Fprintf(out, "%s of %s queued for retry\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
@@ -121,16 +120,16 @@ func (cs commandSet) purgeCommand() *cobra.Command {
 		Example: `  slimfaas dead-letters purge api ID
   slimfaas dead-letters purge api --all`,
 		ValidArgsFunction: cs.completeFunctionNames,
-		Args:              ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
+		Args:              ArgsBetween(1, 2, "expected a function name, and a dead letter's ID or --all"),
 	}
-	purgeAll := c.Flags().Bool("all", false, "forget all of the function")
+	purgeAll := c.Flags().Bool("all", false, "delete all dead letters of the function")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *purgeAll == (len(args) == 2) {
-			return program.UsageErrorf("write either the id of one dead letter or --all")
+			return program.UsageErrorf("specify either the ID of a dead letter or --all")
 		}
 		return cs.redriveOrPurge(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
+			fmt.Fprintf(out, "%s of %s deleted\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
@@ -145,7 +144,7 @@ func (cs commandSet) redriveOrPurge(
 	path = deadLettersPath(args[0]) + path
 	if len(args) == 2 {
 		if !uuidPattern.MatchString(args[1]) {
-			return program.UsageErrorf("%q is no id; `slimfaas dead-letters list %s` shows them", args[1], args[0])
+			return program.UsageErrorf("invalid ID %q; list the dead letters with `slimfaas dead-letters ls %s`", args[1], args[0])
 		}
 		path += "?id=" + args[1]
 	}
@@ -171,7 +170,7 @@ func (cs commandSet) redriveOrPurge(
 		case asJSON:
 			return PrintJSON(c.OutOrStdout(), resp)
 		case affected == 0 && len(args) == 2:
-			return errors.New("there is no such dead letter (any more)")
+			return fmt.Errorf("dead letter %s not found; it may have been retried or deleted, or have expired", args[1])
 		case affected == 0 && !e.hasFunction(ctx, args[0]):
 			return e.UnknownFunctionError(ctx, args[0])
 		}

@@ -9,8 +9,12 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/program"
 )
 
 // Logs holds the options of Edge.Logs: whose output to show, and how much of it.
@@ -22,6 +26,28 @@ type Logs struct {
 	Lines int
 	// Follow keeps streaming new output.
 	Follow bool
+	// Since omits older lines. It is empty, a duration such as "10m", or an RFC 3339 time.
+	Since string
+	// Timestamps prefixes each line with the time at which it was written.
+	Timestamps bool
+}
+
+// tailFlag is the value of --tail. It accepts "all" as docker does, and -1 as kubectl does.
+type tailFlag int
+
+func (*tailFlag) Type() string     { return "int" }
+func (f *tailFlag) String() string { return strconv.Itoa(int(*f)) }
+
+func (f *tailFlag) Set(text string) error {
+	lines, err := strconv.Atoi(text)
+	switch {
+	case text == "all", lines == -1:
+		lines = logquery.MaxTailLines
+	case err != nil, lines < 0, lines > logquery.MaxTailLines:
+		return fmt.Errorf(`expected a number from 0 to %d, or "all"`, logquery.MaxTailLines)
+	}
+	*f = tailFlag(lines)
+	return nil
 }
 
 func (cs commandSet) logsCommand() *cobra.Command {
@@ -30,14 +56,27 @@ func (cs commandSet) logsCommand() *cobra.Command {
 		Short: "Print the logs of a function or job run",
 		Example: `  slimfaas logs api --follow
   slimfaas logs api --tail 20
+  slimfaas logs api --since 10m --timestamps
   slimfaas logs report  # the latest run of a job`,
-		Args:              ArgsBetween(1, 2, "name a function or a job"),
+		Args:              ArgsBetween(1, 2, "missing function or job name; list them with `slimfaas ls` and `slimfaas jobs`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	var opts Logs
-	c.Flags().BoolVarP(&opts.Follow, "follow", "f", false, "go on until Ctrl-C, or until the run has ended")
-	c.Flags().IntVar(&opts.Lines, "tail", 100, "how many of the last lines")
-	c.Flags().StringVar(&opts.Replica, "replica", "", "only this replica of the function")
+	opts := Logs{Lines: logquery.DefaultTailLines}
+	c.Flags().BoolVarP(&opts.Follow, "follow", "f", false, "stream new output until Ctrl-C, or until the job run ends")
+	c.Flags().Var((*tailFlag)(&opts.Lines), "tail",
+		`number of recent lines per replica, up to 10000; "all" and --since select that maximum`)
+	c.Flags().StringVar(&opts.Since, "since", "", "only show lines newer than a duration (10m) or an RFC 3339 `time`")
+	c.Flags().BoolVarP(&opts.Timestamps, "timestamps", "t", false, "prefix each line with its time")
+	c.Flags().StringVar(&opts.Replica, "replica", "", "only show this replica of the function")
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		if _, err := logquery.ParseSince(opts.Since, time.Now()); err != nil {
+			return program.UsageErrorf("--%w", err)
+		}
+		if opts.Since != "" && !c.Flags().Changed("tail") {
+			opts.Lines = logquery.MaxTailLines
+		}
+		return nil
+	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		opts.Name = args[0]
 		if len(args) > 1 {
@@ -64,11 +103,17 @@ func IsLogsUnavailable(err error) bool {
 // Logs copies the output of a function or of a job's run to out.
 func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	query := url.Values{"tail": {strconv.Itoa(opts.Lines)}, "follow": {strconv.FormatBool(opts.Follow)}}
+	if opts.Since != "" {
+		query.Set("since", opts.Since) // the edge resolves a duration, because its clock is closer to the logs
+	}
+	if opts.Timestamps {
+		query.Set("timestamps", "true")
+	}
 	if opts.Run == "" {
 		if opts.Replica != "" {
 			query.Set("replica", opts.Replica)
 		}
-		err := e.streamLogs(ctx, out, "/logs/"+url.PathEscape(opts.Name)+"?"+query.Encode())
+		err := e.streamLogs(ctx, out, "/logs/"+url.PathEscape(opts.Name), query)
 		if !isNotFound(err) || e.hasFunction(ctx, opts.Name) {
 			return e.explainLogsError(ctx, err, opts.Name)
 		}
@@ -85,22 +130,22 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 			// The name is neither a function nor a job. A 400 means that it is not even a valid job name.
 			suggestion := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
 			return logsUnavailableError{
-				fmt.Errorf("there is no function and no job %q here%s; `slimfaas ls` and `slimfaas jobs` list them",
+				fmt.Errorf("function or job %q not found%s; list them with `slimfaas ls` and `slimfaas jobs`",
 					opts.Name, suggestion),
 			}
 		case err != nil:
 			return err
 		case len(runs) == 0:
-			return fmt.Errorf("the job %s has not run yet", opts.Name)
+			return fmt.Errorf("job %s has not run yet; start it with `slimfaas run %[1]s`", opts.Name)
 		}
 		opts.Run = runs[0].ID
 	}
-	err := e.streamLogs(ctx, out, jobPath+"/"+url.PathEscape(opts.Run)+"/logs?"+query.Encode())
+	err := e.streamLogs(ctx, out, jobPath+"/"+url.PathEscape(opts.Run)+"/logs", query)
 	if isNotFound(err) {
 		if e.DoJSON(ctx, http.MethodGet, jobPath+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
 			return e.operatorOnlyError()
 		}
-		return fmt.Errorf("there is no run %q of a job %q; `slimfaas jobs %s` lists them", opts.Run, opts.Name, opts.Name)
+		return fmt.Errorf("run %q of job %q not found; list its runs with `slimfaas jobs %[2]s`", opts.Run, opts.Name)
 	}
 	return err
 }
@@ -116,8 +161,8 @@ func (e *Edge) explainLogsError(ctx context.Context, err error, name string) err
 }
 
 // streamLogs gets path and copies the response body to out as it arrives.
-func (e *Edge) streamLogs(ctx context.Context, out io.Writer, path string) error {
-	resp, err := e.send(ctx, http.MethodGet, path, nil, nil)
+func (e *Edge) streamLogs(ctx context.Context, out io.Writer, path string, query url.Values) error {
+	resp, err := e.send(ctx, http.MethodGet, path+"?"+query.Encode(), nil, nil)
 	if err != nil {
 		return err
 	}
@@ -129,8 +174,11 @@ func (e *Edge) streamLogs(ctx context.Context, out io.Writer, path string) error
 		}
 		return err
 	}
+	if (query.Has("since") || query.Has("timestamps")) && resp.Header.Get(logquery.HeaderTimesApplied) == "" {
+		return logquery.OutdatedError("the edge")
+	}
 	if _, err := io.Copy(out, resp.Body); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("the log broke off: %w", err)
+		return fmt.Errorf("the log stream was interrupted: %w", err)
 	}
 	return nil
 }

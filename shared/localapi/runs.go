@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -26,9 +25,6 @@ type Runs interface {
 	// run ends or ctx is done.
 	Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
 }
-
-// maxTailLines is the largest value of the tail parameter.
-const maxTailLines = 10_000
 
 func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+wire.LocalPathRuns, s.watchHandler(s.opts.Runs.WatchRuns, s.opts.Runs.UnwatchRuns))
@@ -56,58 +52,7 @@ func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})
-	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.outputHandler(func(
-		r *http.Request, w io.Writer, tailLines int, follow bool,
-	) error {
-		return s.opts.Runs.Output(r.Context(), w, r.PathValue("name"), tailLines, follow)
-	}))
-}
-
-// outputHandler returns a handler that streams the log lines that writeOutput writes.
-func (s *Server) outputHandler(
-	writeOutput func(r *http.Request, w io.Writer, tailLines int, follow bool) error,
-) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		tailLines, err := strconv.Atoi(r.FormValue("tail"))
-		if err != nil || tailLines < 0 || tailLines > maxTailLines {
-			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{
-				Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines),
-			})
-			return
-		}
-		out := &flushWriter{w: w, controller: http.NewResponseController(w)}
-		err = writeOutput(r, out, tailLines, r.FormValue("follow") == "true")
-		switch {
-		case err != nil && !out.hasWritten:
-			s.writeError(w, r, err)
-		case err != nil:
-			panic(http.ErrAbortHandler) // so the client sees that the output is incomplete
-		case !out.hasWritten:
-			w.WriteHeader(http.StatusOK) // there is no output
-		}
-	}
-}
-
-// flushWriter flushes each write to the client, and fails if the client stops reading.
-type flushWriter struct {
-	w          http.ResponseWriter
-	controller *http.ResponseController
-	hasWritten bool
-}
-
-func (f *flushWriter) Write(p []byte) (int, error) {
-	if !f.hasWritten {
-		f.hasWritten = true
-		f.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	}
-	if err := f.controller.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		return 0, err
-	}
-	n, err := f.w.Write(p)
-	if err == nil {
-		err = f.controller.Flush()
-	}
-	return n, err
+	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.outputHandler(s.writeRunOutput))
 }
 
 // writeError responds with err. The API uses wire.LocalScaled as the body of every error response.

@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -115,11 +116,7 @@ func New(o Options) *Server {
 	})
 	mux.HandleFunc("POST "+wire.LocalPathWake, newMutationHandler(s, o.Backend.Wake))
 	mux.HandleFunc("GET "+wire.LocalPathStatus, s.handleStatus)
-	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(
-		r *http.Request, w io.Writer, lines int, follow bool,
-	) error {
-		return o.Backend.Output(r.Context(), w, r.FormValue("function"), r.FormValue("replica"), lines, follow)
-	}))
+	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(s.writeReplicaOutput))
 	if o.Runs != nil {
 		s.registerRunRoutes(mux)
 	}
@@ -209,6 +206,8 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, ErrInvalid):
 		return http.StatusBadRequest
+	case errors.As(err, new(logquery.UnsupportedError)):
+		return http.StatusNotImplemented
 	case errors.Is(err, ErrStopping):
 		return http.StatusServiceUnavailable
 	}

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,7 +25,8 @@ var (
 
 // ReadLog copies the output of a function or a job run to w. The request travels through a queue node to the
 // leading scaler, which reads the output from the orchestrator (such as Kubernetes). ReadLog tries the queue
-// nodes in turn until one can reach that scaler. It returns when the log ends or ctx is done.
+// nodes in turn until one can reach that scaler. It returns when the log ends or ctx is done. If the
+// request's time options cannot be applied, the error is a logquery.UnsupportedError.
 func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,6 +48,9 @@ func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Wri
 		if sentinel != nil && errors.As(err, &connectErr) {
 			return fmt.Errorf("%w: %s", sentinel, connectErr.Message())
 		}
+		if errors.As(err, &connectErr) && connectErr.Code() == connect.CodeInvalidArgument {
+			return logquery.UnsupportedError(connectErr.Message())
+		}
 		if err == nil || wroteOutput || ctx.Err() != nil { // another node would repeat the output already written
 			break
 		}
@@ -54,13 +59,21 @@ func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Wri
 }
 
 func (n *node) readLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) (wroteOutput bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	stream, err := n.logs.Read(ctx, connect.NewRequest(req))
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = stream.Close() }()
+	defer func() {
+		cancel() // Close would otherwise wait for the rest of a followed log
+		_ = stream.Close()
+	}()
 	for stream.Receive() {
 		wroteOutput = true
+		if logquery.FromRequest(req).NeedsTimes() && !stream.Msg().GetTimesApplied() {
+			return true, logquery.OutdatedError("the scaler")
+		}
 		if _, err := w.Write(stream.Msg().GetText()); err != nil {
 			return true, fmt.Errorf("writing log output: %w", err)
 		}

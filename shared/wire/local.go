@@ -16,7 +16,7 @@ const (
 	LocalPathStatus = "/v1/status" // GET → LocalStatus
 	// LocalPathOutput serves a replica's output. GET ?function=f&replica=r&tail=n&follow=true returns the
 	// last n lines as text, followed by new output. The default replica is the newest one, even if it has
-	// exited.
+	// exited. Package logquery defines the parameters, which also include since and timestamps.
 	LocalPathOutput = "/v1/output"
 )
 

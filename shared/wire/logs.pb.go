@@ -32,6 +32,8 @@ type ReadLogRequest struct {
 	Run           string `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"` // the name of a job's run, if function is empty
 	Lines         uint32 `protobuf:"varint,4,opt,name=lines,proto3" json:"lines,omitempty"`
 	Follow        bool   `protobuf:"varint,5,opt,name=follow,proto3" json:"follow,omitempty"`
+	SinceUnixNs   int64  `protobuf:"varint,6,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"` // omit lines that were written earlier; 0 omits none
+	Timestamps    bool   `protobuf:"varint,7,opt,name=timestamps,proto3" json:"timestamps,omitempty"`                        // prefix each line with the time at which it was written
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,9 +103,25 @@ func (x *ReadLogRequest) GetFollow() bool {
 	return false
 }
 
+func (x *ReadLogRequest) GetSinceUnixNs() int64 {
+	if x != nil {
+		return x.SinceUnixNs
+	}
+	return 0
+}
+
+func (x *ReadLogRequest) GetTimestamps() bool {
+	if x != nil {
+		return x.Timestamps
+	}
+	return false
+}
+
 type ReadLogResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Text          []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // raw output; a chunk may end within a line or a UTF-8 sequence
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Text  []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // raw output; a chunk may end within a line or a UTF-8 sequence
+	// times_applied confirms since_unix_ns and timestamps, which scalers of older releases ignore.
+	TimesApplied  bool `protobuf:"varint,2,opt,name=times_applied,json=timesApplied,proto3" json:"times_applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,20 +163,32 @@ func (x *ReadLogResponse) GetText() []byte {
 	return nil
 }
 
+func (x *ReadLogResponse) GetTimesApplied() bool {
+	if x != nil {
+		return x.TimesApplied
+	}
+	return false
+}
+
 var File_logs_proto protoreflect.FileDescriptor
 
 const file_logs_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"logs.proto\x12\vslimfaas.v1\"\x86\x01\n" +
+	"logs.proto\x12\vslimfaas.v1\"\xca\x01\n" +
 	"\x0eReadLogRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\tR\areplica\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\tR\x03run\x12\x14\n" +
 	"\x05lines\x18\x04 \x01(\rR\x05lines\x12\x16\n" +
-	"\x06follow\x18\x05 \x01(\bR\x06follow\"%\n" +
+	"\x06follow\x18\x05 \x01(\bR\x06follow\x12\"\n" +
+	"\rsince_unix_ns\x18\x06 \x01(\x03R\vsinceUnixNs\x12\x1e\n" +
+	"\n" +
+	"timestamps\x18\a \x01(\bR\n" +
+	"timestamps\"J\n" +
 	"\x0fReadLogResponse\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text2Q\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\x12#\n" +
+	"\rtimes_applied\x18\x02 \x01(\bR\ftimesApplied2Q\n" +
 	"\n" +
 	"LogService\x12C\n" +
 	"\x04Read\x12\x1b.slimfaas.v1.ReadLogRequest\x1a\x1c.slimfaas.v1.ReadLogResponse0\x01B/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"strconv"
 	"sync"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -28,9 +28,6 @@ import (
 )
 
 const (
-	// defaultTailLines is how many of a log's last lines are shown without ?tail=, and maxTailLines is the
-	// largest value of that parameter.
-	defaultTailLines, maxTailLines = 100, 10_000
 	// maxMergedReplicas is the maximum number of replicas whose logs are merged into one response.
 	maxMergedReplicas = 32
 	// maxBufferedLineBytes is how many bytes of an unterminated line are buffered when logs are merged. Longer
@@ -70,32 +67,24 @@ func (a *API) HandleLogs(routes LogRoutes) {
 // logQuery holds the query parameters of a log request.
 type logQuery struct {
 	replicaName string // empty for all current replicas; see also allReplicas
-	tailLines   uint32
-	follow      bool // keep streaming new output
+	logquery.Options
 }
 
 func parseLogQuery(query string) (params logQuery, err error) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return params, errors.New("the query cannot be read")
+		return params, errors.New("the query string is malformed")
 	}
-	params.replicaName, params.tailLines = values.Get("replica"), defaultTailLines
-	if text := values.Get("tail"); text != "" {
-		lines, err := strconv.ParseUint(text, 10, 32)
-		if err != nil || lines > maxTailLines {
-			return params, fmt.Errorf("tail is a number of lines, from 0 to %d", maxTailLines)
-		}
-		params.tailLines = uint32(lines)
-	}
-	if text, hasFollow := values["follow"]; hasFollow && text[0] != "" { // `?follow` and `?follow=` mean true, too
-		params.follow, err = strconv.ParseBool(text[0])
-		if err != nil {
-			return params, errors.New("follow is true or false")
-		}
-	} else {
-		params.follow = hasFollow
-	}
-	return params, nil
+	params.replicaName = values.Get("replica")
+	params.Options, err = logquery.Parse(values, time.Now())
+	return params, err
+}
+
+// newReplicaLogRequest returns the request for the log of one replica.
+func newReplicaLogRequest(function, replica string, options logquery.Options) *wire.ReadLogRequest {
+	request := options.NewRequest()
+	request.Function, request.Replica = function, replica
+	return request
 }
 
 // errLogSourceNotFound means that the function or job run does not exist.
@@ -117,8 +106,11 @@ func (l LogRoutes) serve(
 	defer l.ReaderSlots.Release(info.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
+	if params.NeedsTimes() {
+		w.Header().Set(logquery.HeaderTimesApplied, "true")
+	}
 	out := &logStream{w: w, controller: http.NewResponseController(w)}
-	if params.follow {
+	if params.Follow {
 		headerTimer := time.AfterFunc(logHeaderDelay, out.flushHeader)
 		defer headerTimer.Stop()
 		handlerDone := make(chan struct{})
@@ -137,6 +129,9 @@ func (l LogRoutes) serve(
 		return
 	}
 	if err != nil && ctx.Err() == nil {
+		if isUnsupported(err) { // too late for an error response
+			fmt.Fprintf(out, "slimfaas: %v\n", err)
+		}
 		l.Log.Warn("log stream interrupted", "path", r.URL.Path, "err", err)
 		panic(http.ErrAbortHandler) // aborting the response tells the client that the log is incomplete
 	}
@@ -151,25 +146,30 @@ func (l LogRoutes) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 		w.WriteHeader(http.StatusOK) // the log is empty
 	case errors.Is(err, errLogSourceNotFound):
 		Refuse(w, validate.NotFound())
+	case isUnsupported(err):
+		problem.Write(w, problem.Problem{
+			Status: http.StatusNotImplemented, Type: "urn:slimfaas:log-times-unsupported",
+			Title: "Log timestamps not available", Detail: "Cannot read the log: " + err.Error() + ".",
+		})
 	case errors.Is(err, queueclient.ErrNoLog):
 		problem.Write(w, problem.Problem{
-			Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Nothing is left of its output",
+			Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Log not found",
 			Detail: err.Error() + ".",
 		})
 	case errors.Is(err, queueclient.ErrLogRefused):
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:output-refused",
-			Title: "The scaler may not read this output", Detail: err.Error(),
+			Title: "Log access denied", Detail: err.Error(),
 		})
 	case errors.Is(err, queueclient.ErrLogBusy):
 		problem.Write(w, problem.FromCode(wire.Code_CODE_FULL, err.Error()+"."))
 	default:
 		l.Log.Warn("reading a log failed", "err", err)
 		problem.Write(w, problem.Problem{
-			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Nobody can read the output now",
+			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Logs unavailable",
 			RetryAfter: time.Second,
-			Detail: "The way to it leads through a queue node and the leading scaler, " +
-				"and one of them did not answer. Ask again.",
+			Detail: "Logs are read through a queue node and the leading scaler, " +
+				"and one of them did not respond. Try again.",
 		})
 	}
 }
@@ -191,8 +191,8 @@ func (a *API) streamFunctionLogs(
 		return errLogSourceNotFound
 	}
 	if params.replicaName == allReplicas {
-		if params.follow {
-			return a.followAllReplicas(ctx, routes, f.Name(), params.tailLines, out)
+		if params.Follow {
+			return a.followAllReplicas(ctx, routes, f.Name(), params.Options, out)
 		}
 		params.replicaName = ""
 	}
@@ -203,9 +203,11 @@ func (a *API) streamFunctionLogs(
 			names = append(names, r.GetName())
 		}
 	}
+	ctx, stopReaders := context.WithCancelCause(ctx)
+	defer stopReaders(nil)
 	var readers errgroup.Group
 	for _, replica := range names {
-		request := &wire.ReadLogRequest{Function: f.Name(), Replica: replica, Lines: params.tailLines, Follow: params.follow}
+		request := newReplicaLogRequest(f.Name(), replica, params.Options)
 		if len(names) == 1 {
 			return routes.ReadLog(ctx, request, &printable.Writer{W: out})
 		}
@@ -215,11 +217,21 @@ func (a *API) streamFunctionLogs(
 			if errors.Is(err, queueclient.ErrNoLog) {
 				err = nil // the replica has gone meanwhile
 			}
+			if isUnsupported(err) { // report it now, instead of when the other readers stop following
+				stopReaders(err)
+			}
 			return cmp.Or(lines.flush(), err)
 		})
 	}
-	return readers.Wait()
+	err := readers.Wait()
+	if cause := context.Cause(ctx); isUnsupported(cause) {
+		return cause
+	}
+	return err
 }
+
+// isUnsupported reports whether err means that since and timestamps cannot be applied.
+func isUnsupported(err error) bool { return errors.As(err, new(logquery.UnsupportedError)) }
 
 // linePrefixer is a writer that emits complete lines, each prefixed with a replica's name.
 type linePrefixer struct {
@@ -275,28 +287,45 @@ func (l LogRoutes) streamRunLogs(ctx context.Context, name, runID string, params
 		}
 		ended := run.GetEndedUnixMs() > 0
 		if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
-			request := &wire.ReadLogRequest{
-				Run: job.RunName(run.GetJob(), id), Lines: params.tailLines, Follow: params.follow && !ended,
-			}
+			request := params.NewRequest()
+			request.Run, request.Follow = job.RunName(run.GetJob(), id), params.Follow && !ended
 			err = l.ReadLog(ctx, request, &printable.Writer{W: out})
 		}
 		switch {
 		case out.hasOutput():
 			return err
 		case ended && len(run.GetOutput()) > 0: // the queue keeps the tail of a finished run's output
-			_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), params.tailLines))))
-			return err
+			return writeStoredOutput(out, run, params.Options, err)
 		case errors.Is(err, queueclient.ErrNoLog): // the run has not started, or ended without output
 		case err != nil:
 			return err
 		}
-		if ended || !params.follow {
+		if ended || !params.Follow {
 			return nil
 		}
 	}
 }
 
-func lastLines(text []byte, lines uint32) []byte {
+// writeStoredOutput writes the tail of an ended run's output, which the queue stores without times. readErr is
+// the result of reading from the orchestrator, which returned no lines.
+func writeStoredOutput(out io.Writer, run *wire.JobRun, options logquery.Options, readErr error) error {
+	startsDuringRun := options.Since.After(time.UnixMilli(run.GetBegunUnixMs()))
+	switch {
+	case options.TailLines == 0, options.Since.After(time.UnixMilli(run.GetEndedUnixMs())):
+		return nil
+	case startsDuringRun && readErr == nil: // the orchestrator has the log, but no line is that recent
+		return nil
+	case !startsDuringRun && !options.Timestamps:
+		_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), options.TailLines))))
+		return err
+	case readErr != nil && !errors.Is(readErr, queueclient.ErrNoLog):
+		return readErr
+	}
+	return logquery.UnsupportedError("only the end of this run's output is still stored, without timestamps; " +
+		"omit --since and --timestamps to see it")
+}
+
+func lastLines(text []byte, lines int) []byte {
 	startIndex := len(text)
 	for ; lines > 0 && startIndex > 0; lines-- {
 		startIndex = bytes.LastIndexByte(text[:startIndex-1], '\n') + 1

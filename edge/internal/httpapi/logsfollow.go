@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -62,7 +63,7 @@ func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_RE
 // followAllReplicas streams the output of a function's replicas as they start and stop. It returns when ctx
 // is done, the function is deleted, or a tail fails.
 func (a *API) followAllReplicas(
-	ctx context.Context, routes LogRoutes, name string, tailLines uint32, out io.Writer,
+	ctx context.Context, routes LogRoutes, name string, options logquery.Options, out io.Writer,
 ) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
@@ -75,10 +76,11 @@ func (a *API) followAllReplicas(
 			defer close(tail.done)
 			defer stop()
 			prefixer := &linePrefixer{dst: tail, replicaName: r.GetName()}
-			request := &wire.ReadLogRequest{Function: name, Replica: r.GetName(), Lines: tailLines, Follow: true}
+			request := newReplicaLogRequest(name, r.GetName(), options)
 			err := routes.ReadLog(ctx, request, &printable.Writer{W: prefixer})
 			err = cmp.Or(prefixer.flush(), err)
-			notStartedYet := !tail.hasOutput && !isReady(r) && !errors.Is(err, queueclient.ErrLogRefused)
+			isPermanent := errors.Is(err, queueclient.ErrLogRefused) || isUnsupported(err)
+			notStartedYet := !tail.hasOutput && !isReady(r) && !isPermanent
 			if err != nil && ctx.Err() == nil && !notStartedYet && !errors.Is(err, queueclient.ErrNoLog) {
 				cancelWithError(err)
 			}

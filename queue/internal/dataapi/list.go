@@ -61,6 +61,7 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 				e.Size = new(item.Size)
 				if r.GetTable() == wire.DataTable_DATA_TABLE_FILES {
 					e.ContentType, e.FileName = item.FileMetadata()
+					e.ContentType, _ = splitEncoding(e.ContentType)
 				}
 			}
 			entries = append(entries, e)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,10 +30,19 @@ func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.publishedState.Components(), d.publishedState.Workloads()
 }
 
-// Output implements localapi.Backend. It copies the log of the named replica to w, or that of the most
+var _ localapi.ReplicaLogs = (*Driver)(nil)
+
+// Output implements localapi.Backend.
+func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
+	return d.CopyReplicaLog(ctx, w, function, replica, logquery.Options{TailLines: tailLines, Follow: follow})
+}
+
+// CopyReplicaLog implements localapi.ReplicaLogs. It copies the log of the named replica to w, or that of the most
 // recently started one if replica is empty. A stopped container keeps its log, so following continues across
 // sleep and wake.
-func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
+func (d *Driver) CopyReplicaLog(
+	ctx context.Context, w io.Writer, function, replica string, options logquery.Options,
+) error {
 	d.mu.Lock()
 	var source *containerInfo
 	if active := d.activeWorkloadByName[function]; active != nil {
@@ -47,7 +57,7 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	if source == nil {
 		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknownFunction, function, replica)
 	}
-	return d.engine.streamLogs(ctx, w, source.state.ID, tailLines, func(*container.InspectResponse) bool { return follow })
+	return d.engine.streamLogs(ctx, w, source.state.ID, options, func(*container.InspectResponse) bool { return true })
 }
 
 // publishWorkload makes a function's state visible to the connected scalers, and logs new problems and

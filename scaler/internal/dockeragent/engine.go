@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -280,12 +281,16 @@ func (e *engine) copyLogs(
 // logReopenDelay is the wait before a followed log is reopened after the container has exited.
 const logReopenDelay = 200 * time.Millisecond
 
-// streamLogs copies the last lines of a container's output to w, and keeps following it while shouldFollow
+// streamLogs copies a container's output to w. With query.Follow, it keeps following it while mayWriteMore
 // returns true. The engine closes the log each time the container exits, so streamLogs reopens it.
 func (e *engine) streamLogs(
-	ctx context.Context, w io.Writer, name string, tailLines int, shouldFollow func(*container.InspectResponse) bool,
+	ctx context.Context, w io.Writer, name string, query logquery.Options,
+	mayWriteMore func(*container.InspectResponse) bool,
 ) error {
-	options := client.ContainerLogsOptions{Tail: strconv.Itoa(tailLines)}
+	options := client.ContainerLogsOptions{Tail: strconv.Itoa(query.TailLines), Timestamps: query.Timestamps}
+	if !query.Since.IsZero() {
+		options.Since = query.Since.Format(time.RFC3339Nano)
+	}
 	for {
 		inspected, err := e.inspectContainer(ctx, name)
 		if err != nil {
@@ -294,14 +299,17 @@ func (e *engine) streamLogs(
 		if inspected == nil {
 			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 		}
-		options.Follow = shouldFollow(inspected)
+		options.Follow = query.Follow && mayWriteMore(inspected)
 		if err := e.copyLogs(ctx, w, inspected, options); err != nil {
 			return fmt.Errorf("reading the output of %s: %w", name, err)
 		}
 		if !options.Follow {
 			return nil
 		}
-		options.Tail, options.Since = "all", time.Now().Format(time.RFC3339Nano)
+		options.Tail = "all"
+		if now := time.Now(); now.After(query.Since) {
+			options.Since = now.Format(time.RFC3339Nano)
+		}
 		if !notify.Sleep(ctx, logReopenDelay) {
 			return ctx.Err()
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -122,17 +123,24 @@ func (r *runManager) WatchRuns() *localapi.Watcher { return r.publishedState.Wat
 // UnwatchRuns implements localapi.Runs.
 func (r *runManager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
 
+var _ localapi.RunLogs = (*runManager)(nil)
+
 // Output implements localapi.Runs.
 func (r *runManager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+	return r.CopyRunLog(ctx, w, name, logquery.Options{TailLines: tailLines, Follow: follow})
+}
+
+// CopyRunLog implements localapi.RunLogs.
+func (r *runManager) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	r.mu.Lock()
 	tracked := r.runs[name]
 	r.mu.Unlock()
 	if tracked == nil {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 	}
-	return r.engine.streamLogs(ctx, w, name, tailLines, func(c *container.InspectResponse) bool {
+	return r.engine.streamLogs(ctx, w, name, options, func(c *container.InspectResponse) bool {
 		_, recheckDelay := runStateOf(c, nil)
-		return follow && c.Config.Labels[labelRunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
+		return c.Config.Labels[labelRunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
 	})
 }
 

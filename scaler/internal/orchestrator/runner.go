@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // Runner is implemented by orchestrators that can run jobs. A job is a configured task, and a run is one
@@ -20,17 +21,17 @@ type Runner interface {
 	// DeleteRun stops a run if it is still running, and deletes it. Deleting an unknown run succeeds. epoch
 	// is the fencing token of the requesting leader.
 	DeleteRun(ctx context.Context, name string, epoch uint64) error
-	// CopyRunOutput copies the last lines of a run's output to w. With follow, it keeps streaming new output.
-	CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
+	// CopyRunOutput copies the lines that options selects from a run's output to w.
+	CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error
 }
 
 // OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
 // use.
 type OutputReader interface {
-	// CopyReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
+	// CopyReplicaOutput copies a replica's output to w. With options.Follow, it keeps streaming until
 	// the replica is removed. An empty replica selects the function's newest one, running or not. It fails
-	// with ErrNotFound (no output is left), ErrUnreachable or ErrRefused.
-	CopyReplicaOutput(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error
+	// with ErrNotFound (no output is left), ErrUnreachable, ErrRefused or a logquery.UnsupportedError.
+	CopyReplicaOutput(ctx context.Context, w io.Writer, function, replica string, options logquery.Options) error
 }
 
 // RunSink receives what WatchRuns sees, from one goroutine at a time. None of its methods may block.

@@ -8,17 +8,14 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const (
-	// maxLogStreams limits concurrent log streams, each of which holds a connection to the orchestrator.
-	maxLogStreams = 100
-	// maxLines limits how many past lines a reader may request.
-	maxLines = 10_000
-)
+// maxLogStreams limits concurrent log streams, each of which holds a connection to the orchestrator.
+const maxLogStreams = 100
 
 // LogService serves the output of replicas and job runs.
 type LogService struct {
@@ -52,17 +49,19 @@ func (l *LogService) Read(
 			errors.New("too many logs are being read at this moment; try again later"))
 	}
 	msg, out := request.Msg, streamWriter{stream}
-	tailLines := int(min(msg.GetLines(), maxLines))
+	options := logquery.FromRequest(msg)
 	err := orchestrator.ErrNotFound
 	switch {
 	case msg.GetFunction() == "" && l.jobRunner != nil:
-		err = l.jobRunner.CopyRunOutput(ctx, out, msg.GetRun(), tailLines, msg.GetFollow())
+		err = l.jobRunner.CopyRunOutput(ctx, out, msg.GetRun(), options)
 	case msg.GetFunction() != "" && l.replicaLogs != nil:
-		err = l.replicaLogs.CopyReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), tailLines, msg.GetFollow())
+		err = l.replicaLogs.CopyReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), options)
 	}
 	switch {
 	case err == nil:
 		return nil
+	case errors.As(err, new(logquery.UnsupportedError)):
+		return connect.NewError(connect.CodeInvalidArgument, err)
 	case errors.Is(err, orchestrator.ErrNotFound):
 		return connect.NewError(connect.CodeNotFound, err)
 	case errors.Is(err, orchestrator.ErrRefused):
@@ -79,7 +78,7 @@ type streamWriter struct {
 var _ io.Writer = streamWriter{}
 
 func (s streamWriter) Write(text []byte) (int, error) {
-	if err := s.stream.Send(&wire.ReadLogResponse{Text: text}); err != nil {
+	if err := s.stream.Send(&wire.ReadLogResponse{Text: text, TimesApplied: true}); err != nil {
 		return 0, err
 	}
 	return len(text), nil

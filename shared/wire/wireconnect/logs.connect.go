@@ -43,7 +43,8 @@ const (
 type LogServiceClient interface {
 	// Read sends the last lines. With follow, it then sends new output until the replica or run ends or the caller
 	// disconnects. NotFound means that the replica or run is unknown or its output is gone. FailedPrecondition means that
-	// a permission is missing, which the message names.
+	// a permission is missing, which the message names. InvalidArgument means that since_unix_ns and timestamps cannot be
+	// applied to this log.
 	Read(context.Context, *connect.Request[wire.ReadLogRequest]) (*connect.ServerStreamForClient[wire.ReadLogResponse], error)
 }
 
@@ -81,7 +82,8 @@ func (c *logServiceClient) Read(ctx context.Context, req *connect.Request[wire.R
 type LogServiceHandler interface {
 	// Read sends the last lines. With follow, it then sends new output until the replica or run ends or the caller
 	// disconnects. NotFound means that the replica or run is unknown or its output is gone. FailedPrecondition means that
-	// a permission is missing, which the message names.
+	// a permission is missing, which the message names. InvalidArgument means that since_unix_ns and timestamps cannot be
+	// applied to this log.
 	Read(context.Context, *connect.Request[wire.ReadLogRequest], *connect.ServerStream[wire.ReadLogResponse]) error
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // WatchRuns implements localapi.Runs. It subscribes to the state changes of all runs (executions of jobs).
@@ -17,20 +18,23 @@ func (r *Runner) WatchRuns() *localapi.Watcher { return r.runStates.Watch() }
 // UnwatchRuns implements localapi.Runs.
 func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.runStates.Unwatch(w) }
 
-// Output implements localapi.Runs. It copies the last lines of the named run's log to w and, if follow is
-// set, keeps copying until the run ends. The log is kept until the run is deleted. If the run or its log does
-// not exist, Output returns ErrUnknownFunction, which is the API's "not found" error for runs too.
+var _ localapi.RunLogs = (*Runner)(nil)
+
+// Output implements localapi.Runs.
 func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+	return r.CopyRunLog(ctx, w, name, logquery.Options{TailLines: tailLines, Follow: follow})
+}
+
+// CopyRunLog implements localapi.RunLogs. It copies the named run's log to w and, with options.Follow,
+// keeps copying until the run ends. The log is kept until the run is deleted. If the run or its log does
+// not exist, it returns ErrUnknownFunction, which is the API's "not found" error for runs too.
+func (r *Runner) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	r.mu.Lock()
 	_, known := r.runs[name]
 	r.mu.Unlock()
-	var keepFollowing func() bool
-	if follow {
-		keepFollowing = func() bool { return !r.hasEnded(name) }
-	}
 	err := process.ErrNoLog
 	if known {
-		err = r.opts.ProcessManager.CopyLog(ctx, w, name, tailLines, keepFollowing)
+		err = r.opts.ProcessManager.CopyLog(ctx, w, name, options, func() bool { return r.hasEnded(name) })
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)

@@ -173,7 +173,7 @@ func TestLogsRotate(t *testing.T) {
 			t.Errorf("x.log%s: %v", name, err)
 		}
 	}
-	l.file.Close()
+	l.close()
 }
 
 func TestReadProcessHandlesParenthesesInName(t *testing.T) {

@@ -123,9 +123,10 @@ type logFile struct {
 	path     string
 	refCount int // guarded by Manager.mu
 
-	mu   sync.Mutex
-	file *os.File
-	size int64
+	mu    sync.Mutex // guards the fields below
+	file  *os.File
+	index *timeIndex // open whenever file is
+	size  int64
 }
 
 // openLog returns the shared log of a process name. The caller must release it with closeLog.
@@ -156,16 +157,13 @@ func (m *Manager) closeLog(l *logFile) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.file != nil {
-		l.file.Close()
-		l.file = nil
-	}
+	l.close()
 }
 
 // RemoveLog deletes the log files of a process name. No process of that name may be running.
 func (m *Manager) RemoveLog(name string) {
 	path := filepath.Join(m.opts.LogDir, name+".log")
-	for _, file := range append([]string{path}, rotatedPaths(path)...) {
+	for _, file := range append([]string{path, path + timeIndexSuffix}, rotatedPaths(path)...) {
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 			m.opts.Log.Warn("removing log file failed", "err", err)
 		}
@@ -185,13 +183,17 @@ func rotatedPaths(path string) []string {
 func (l *logFile) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.file != nil && l.size+int64(len(b)) > maxLogBytes {
+	if l.file != nil && max(l.size+int64(len(b)), int64(l.index.recordCount)*timeRecordBytes) > maxLogBytes {
 		l.rotate()
 	}
 	if l.file == nil {
 		l.open()
 	}
-	if l.file != nil {
+	if l.file != nil && len(b) > 0 {
+		if size, err := l.file.Seek(0, io.SeekEnd); err == nil { // a user may have truncated the file
+			l.size = size
+		}
+		l.index.appendRecord(l.size, time.Now())
 		n, _ := l.file.Write(b)
 		l.size += int64(n)
 	}
@@ -204,25 +206,34 @@ func (l *logFile) writeLifecycleLine(format string, args ...any) {
 	_, _ = l.Write([]byte(line))
 }
 
-// open opens the file for appending. On error l.file stays nil, and the next Write tries again.
+// open opens the file for appending, and its time index. On error l.file stays nil, and the next Write tries
+// again.
 func (l *logFile) open() {
+	index, err := openTimeIndex(l.path, os.O_CREATE|os.O_RDWR)
+	if err != nil {
+		return
+	}
 	f, err := os.OpenFile(l.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
+		index.file.Close()
 		return
 	}
-	info, err := f.Stat()
-	if err != nil {
-		f.Close()
-		return
+	l.file, l.index = f, index
+}
+
+func (l *logFile) close() {
+	if l.file != nil {
+		l.file.Close()
+		l.index.file.Close()
+		l.file, l.index = nil, nil
 	}
-	l.file, l.size = f, info.Size()
 }
 
 func (l *logFile) rotate() {
-	l.file.Close()
-	l.file = nil
+	l.close()
 	files := append([]string{l.path}, rotatedPaths(l.path)...)
 	for i := len(files) - 1; i > 0; i-- {
 		_ = os.Rename(files[i-1], files[i]) // the file may not exist yet
 	}
+	_ = os.Remove(l.path + timeIndexSuffix) // if this fails, the next record resets the index
 }

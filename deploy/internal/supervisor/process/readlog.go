@@ -1,7 +1,6 @@
 package process
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,49 +9,67 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
-// followInterval is how often a followed log is checked for new output.
-const followInterval = 200 * time.Millisecond
+const (
+	// followInterval is how often a followed log is checked for new output.
+	followInterval = 200 * time.Millisecond
+	readChunkBytes = 32 << 10
+)
 
 // ErrNoLog is returned by CopyLog if no log file exists for the name.
-var ErrNoLog = errors.New("there is no log of it")
+var ErrNoLog = errors.New("log not found")
 
-// CopyLog copies the last lineCount lines of the log of the process called name to w. If keepFollowing is not
-// nil, it then keeps copying new output until keepFollowing returns false or ctx is done.
+// errNoTimeIndex is the error for a log that was written without a time index.
+const errNoTimeIndex = logquery.UnsupportedError("this log was written by an older version and has no timestamps; " +
+	"restart SlimFaas and the function, or omit --since and --timestamps")
+
+// CopyLog is like CopyLogFile, for the log of the process called name.
 func (m *Manager) CopyLog(
-	ctx context.Context, w io.Writer, name string, lineCount int, keepFollowing func() bool,
+	ctx context.Context, w io.Writer, name string, options logquery.Options, hasEnded func() bool,
 ) error {
-	path := filepath.Join(m.opts.LogDir, name+".log")
-	file, err := os.Open(path)
-	switch {
-	// If Output is set, all process output goes to that writer instead of to log files.
-	case m.opts.Output != nil || errors.Is(err, fs.ErrNotExist):
+	if m.opts.Output != nil { // all process output goes to that writer instead of to log files
 		return ErrNoLog
-	case err != nil:
-		return fmt.Errorf("opening a log: %w", err)
 	}
-	defer func() { file.Close() }()
-	if err := seekLastLines(file, lineCount); err != nil {
+	return CopyLogFile(ctx, w, filepath.Join(m.opts.LogDir, name+".log"), options, hasEnded)
+}
+
+// CopyLogFile copies the lines that options selects from the log at path to w. With options.Follow, it then
+// keeps copying new output until ctx is done, or until hasEnded, if not nil, returns true.
+func CopyLogFile(ctx context.Context, w io.Writer, path string, options logquery.Options, hasEnded func() bool) error {
+	log, err := openLogReader(path, options.NeedsTimes())
+	if err != nil {
+		return err
+	}
+	defer func() { log.close() }()
+	log.offset, err = findLastLines(log.file, options.TailLines)
+	if err != nil {
 		return fmt.Errorf("finding the last lines of a log: %w", err)
 	}
+	filter := &timeFilter{options: options}
 	ticker := time.NewTicker(followInterval)
 	defer ticker.Stop()
 	for {
-		following := keepFollowing != nil && keepFollowing() // checked before reading, so that the final output is not missed
-		newFile, err := openIfRotated(file, path)
-		if err != nil {
-			return err
-		}
-		if _, err := io.Copy(w, file); err != nil {
+		// Both conditions are checked before reading, so that the final output is not missed.
+		isFollowing := options.Follow && (hasEnded == nil || !hasEnded())
+		wasRotated := isRotated(log.file, path)
+		if err := log.copyToEnd(w, filter); err != nil {
 			return fmt.Errorf("sending a log: %w", err)
 		}
-		if newFile != nil { // the log was rotated, so the old file is complete
-			file.Close()
-			file = newFile
-			continue
+		if wasRotated {
+			next, err := openLogReader(path, options.NeedsTimes())
+			if err == nil {
+				log.close()
+				log = next
+				continue
+			}
+			if !errors.Is(err, ErrNoLog) { // ErrNoLog: rotation is in progress, or the directory was emptied
+				return err
+			}
 		}
-		if !following {
+		if !isFollowing {
 			return nil
 		}
 		select {
@@ -63,41 +80,114 @@ func (m *Manager) CopyLog(
 	}
 }
 
-// openIfRotated opens path if it no longer refers to file. Otherwise it returns nil.
-func openIfRotated(file *os.File, path string) (*os.File, error) {
-	current, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) { // rotation is in progress, or the directory was emptied
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("checking a log for rotation: %w", err)
-	}
-	if old, err := file.Stat(); err != nil || os.SameFile(old, current) {
-		return nil, err
-	}
-	newFile, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return newFile, err
+// logReader reads one log file.
+type logReader struct {
+	file   *os.File
+	index  *timeIndex // nil if times are not needed
+	offset int64      // of the next byte to read
 }
 
-// seekLastLines seeks to the start of the last lineCount lines of file, but at most 1 MiB back from its end.
-func seekLastLines(file *os.File, lineCount int) error {
-	const maxBytes = 1 << 20
-	fileSize, err := file.Seek(0, io.SeekEnd)
+// openLogReader opens the log at path and, with needsTimes, the index that belongs to it.
+func openLogReader(path string, needsTimes bool) (*logReader, error) {
+	for {
+		file, err := os.Open(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, ErrNoLog
+		case err != nil:
+			return nil, fmt.Errorf("opening a log: %w", err)
+		case !needsTimes:
+			return &logReader{file: file}, nil
+		}
+		index, err := openTimeIndex(path, os.O_RDONLY)
+		log := &logReader{file: file, index: index}
+		// An index is created before its log and removed after it, so the two match unless the log has moved.
+		wasRotated := isRotated(file, path)
+		if err == nil && !wasRotated {
+			return log, nil
+		}
+		log.close()
+		switch {
+		case wasRotated:
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, errNoTimeIndex
+		default:
+			return nil, fmt.Errorf("opening a log's time index: %w", err)
+		}
+	}
+}
+
+func (r *logReader) close() {
+	r.file.Close()
+	if r.index != nil {
+		r.index.file.Close()
+	}
+}
+
+// copyToEnd copies what has not been read yet to w, through filter if the reader has an index.
+func (r *logReader) copyToEnd(w io.Writer, filter *timeFilter) error {
+	if info, err := r.file.Stat(); err == nil && info.Size() < r.offset { // the file was truncated
+		r.offset = 0
+	}
+	buf := make([]byte, readChunkBytes)
+	for {
+		n, err := r.file.ReadAt(buf, r.offset)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		if n == 0 {
+			return nil
+		}
+		text := buf[:n]
+		if r.index != nil {
+			text, err = filter.apply(text, r.offset, r.index)
+			if err != nil {
+				return err
+			}
+		}
+		r.offset += int64(n)
+		if len(text) == 0 {
+			continue
+		}
+		if _, err := w.Write(text); err != nil {
+			return err
+		}
+	}
+}
+
+// isRotated reports whether path no longer refers to file.
+func isRotated(file *os.File, path string) bool {
+	current, err := os.Stat(path)
 	if err != nil {
-		return err
+		return errors.Is(err, fs.ErrNotExist)
 	}
-	tailOffset := max(0, fileSize-maxBytes)
-	tail := make([]byte, fileSize-tailOffset)
-	if _, err := file.ReadAt(tail, tailOffset); err != nil && err != io.EOF {
-		return err
+	opened, err := file.Stat()
+	return err == nil && !os.SameFile(opened, current)
+}
+
+// findLastLines returns the offset at which the last lineCount lines of file start.
+func findLastLines(file *os.File, lineCount int) (int64, error) {
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil || lineCount == 0 {
+		return size, err
 	}
-	lineStart := len(tail)
-	for ; lineCount > 0 && lineStart > 0; lineCount-- {
-		lineStart = bytes.LastIndexByte(tail[:lineStart-1], '\n') + 1
+	buf := make([]byte, readChunkBytes)
+	for end := size - 1; end > 0; { // a newline in the last byte starts no line
+		start := max(0, end-readChunkBytes)
+		chunk := buf[:end-start]
+		if _, err := file.ReadAt(chunk, start); err != nil {
+			return 0, err
+		}
+		for i := len(chunk) - 1; i >= 0; i-- {
+			if chunk[i] != '\n' {
+				continue
+			}
+			lineCount--
+			if lineCount == 0 {
+				return start + int64(i) + 1, nil
+			}
+		}
+		end = start
 	}
-	_, err = file.Seek(tailOffset+int64(lineStart), io.SeekStart)
-	return err
+	return 0, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // Watch subscribes to the state changes of all functions and their replicas. The caller must call Unwatch.
@@ -30,12 +31,20 @@ func (f *Fleet) publish(w *workload) {
 	}
 }
 
-// Output streams a replica's log to w: the last tailLines lines and, with follow, also what is written later,
-// in which case it blocks until ctx is done. The name comes from localapi.Backend.
+var _ localapi.ReplicaLogs = (*Fleet)(nil)
+
+// Output implements localapi.Backend.
+func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
+	return f.CopyReplicaLog(ctx, w, function, replica, logquery.Options{TailLines: tailLines, Follow: follow})
+}
+
+// CopyReplicaLog implements localapi.ReplicaLogs. With options.Follow, it blocks until ctx is done.
 //
 // An empty replica selects the active one with the highest index. All processes of one replica name share a
 // log, so following it continues when the function scales to zero and back.
-func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
+func (f *Fleet) CopyReplicaLog(
+	ctx context.Context, w io.Writer, function, replica string, options logquery.Options,
+) error {
 	f.mu.Lock()
 	workload := f.workloads[function]
 	defaultReplica := "fn-" + function + "-0"
@@ -48,11 +57,7 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 	f.mu.Unlock()
 	err := process.ErrNoLog
 	if workload != nil && isReplicaName(replica, function) {
-		var keepFollowing func() bool
-		if follow {
-			keepFollowing = func() bool { return true }
-		}
-		err = f.opts.ProcessManager.CopyLog(ctx, w, replica, tailLines, keepFollowing)
+		err = f.opts.ProcessManager.CopyLog(ctx, w, replica, options, nil)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknownFunction, replica)

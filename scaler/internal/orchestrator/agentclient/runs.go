@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -86,6 +88,8 @@ func responseError(response *http.Response, operation string) error {
 	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
 	sentinel := orchestrator.ErrRefused
 	switch response.StatusCode {
+	case http.StatusNotImplemented:
+		return logquery.UnsupportedError(errorMessage(errorBody.Error, rawBody))
 	case http.StatusPreconditionFailed:
 		sentinel = orchestrator.ErrStaleEpoch
 	case http.StatusNotFound:
@@ -97,23 +101,22 @@ func responseError(response *http.Response, operation string) error {
 }
 
 // CopyRunOutput implements orchestrator.Runner.
-func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
-	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, tailLines, follow)
+func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
+	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, options)
 }
 
 // CopyReplicaOutput implements orchestrator.OutputReader.
 func (d *Driver) CopyReplicaOutput(
-	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
+	ctx context.Context, w io.Writer, function, replica string, options logquery.Options,
 ) error {
 	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function,
-		tailLines, follow)
+		options)
 }
 
 func (d *Driver) copyOutput(
-	ctx context.Context, w io.Writer, path string, query url.Values, runOrFunction string, tailLines int, follow bool,
+	ctx context.Context, w io.Writer, path string, query url.Values, runOrFunction string, options logquery.Options,
 ) error {
-	query.Set("tail", strconv.Itoa(tailLines))
-	query.Set("follow", strconv.FormatBool(follow))
+	maps.Copy(query, options.Query())
 	response, err := d.do(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
@@ -121,6 +124,9 @@ func (d *Driver) copyOutput(
 	defer response.Body.Close()
 	if err := responseError(response, "read the output of "+runOrFunction); err != nil {
 		return err
+	}
+	if options.NeedsTimes() && response.Header.Get(logquery.HeaderTimesApplied) == "" {
+		return logquery.OutdatedError("the Docker agent or local supervisor")
 	}
 	if _, err := io.Copy(w, response.Body); err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 const (
@@ -30,6 +33,18 @@ func (s *jobWatchSession) readOutputTail(ctx context.Context, request outputRequ
 
 // missingLogMessagePrefix starts the kubelet's response, sent with status 200, when a container has no log.
 const missingLogMessagePrefix = "unable to retrieve container logs for "
+
+// newPodLogOptions translates options for a container. The API server rounds Since down to a whole second.
+func newPodLogOptions(container string, options logquery.Options) *corev1.PodLogOptions {
+	podOptions := &corev1.PodLogOptions{
+		Container: container, TailLines: new(int64(options.TailLines)), Follow: options.Follow,
+		Timestamps: options.Timestamps,
+	}
+	if !options.Since.IsZero() {
+		podOptions.SinceTime = &metav1.Time{Time: options.Since}
+	}
+	return podOptions
+}
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
 	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(

@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // StartRun implements orchestrator.Runner. It creates the Kubernetes Job for one run of a SlimFaas job.
@@ -144,7 +145,7 @@ func (d *Driver) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, e
 }
 
 // CopyRunOutput implements orchestrator.Runner. It reads the log of the run's newest pod.
-func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	j, pods, err := d.lookupRun(name)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", name, err)
@@ -158,8 +159,7 @@ func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, ta
 	if newest == nil {
 		return nil // no pod has been created yet
 	}
-	options := &corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(tailLines)), Follow: follow}
-	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, options)
+	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, newPodLogOptions(mainContainerName(j), options))
 }
 
 // copyLogAndMapErrors calls copyLog and maps its errors to those of package orchestrator. A container that
@@ -183,7 +183,7 @@ func (d *Driver) copyLogAndMapErrors(
 // CopyReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
 // function's template.
 func (d *Driver) CopyReplicaOutput(
-	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
+	ctx context.Context, w io.Writer, function, replica string, options logquery.Options,
 ) error {
 	_, o, err := d.lookupFunction(function)
 	if err != nil {
@@ -208,6 +208,5 @@ func (d *Driver) CopyReplicaOutput(
 			mainContainer = name
 		}
 	}
-	options := &corev1.PodLogOptions{Container: mainContainer, TailLines: new(int64(tailLines)), Follow: follow}
-	return d.copyLogAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, options)
+	return d.copyLogAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, newPodLogOptions(mainContainer, options))
 }

@@ -3,6 +3,7 @@ package orchestratortest
 import (
 	"context"
 	"errors"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // JobFixture is the fixture for RunJobSuite: a Runner with three jobs reserved for the test.
@@ -66,10 +68,11 @@ func RunJobSuite(t *testing.T, jobs JobFixture) {
 		}
 		mustStart(t, r) // repeat the start, like a new leader that has not yet seen the run end
 		var output strings.Builder
-		if err := jobs.Runner.CopyRunOutput(t.Context(), &output, r.Name, 10, false); err != nil ||
+		if err := jobs.Runner.CopyRunOutput(t.Context(), &output, r.Name, logquery.Options{TailLines: 10}); err != nil ||
 			!strings.Contains(output.String(), "a b c\n") {
 			t.Errorf("its output is %q, %v", output.String(), err)
 		}
+		checkLogTimes(t, jobs.Runner, run)
 		if afterRestart := recorder.waitForEnd(t, r.Name); afterRestart != run {
 			t.Errorf("run was started again: %+v", afterRestart)
 		}
@@ -184,4 +187,19 @@ func (rr *runRecorder) deleteRunAndWait(t *testing.T, runner orchestrator.Runner
 		t.Fatal(err)
 	}
 	rr.waitUntil(t, r.Name+" is deleted", func() bool { _, exists := rr.runs[r.Name]; return !exists })
+}
+
+// checkLogTimes checks the options Since and Timestamps on an ended run that has printed "a b c".
+func checkLogTimes(t *testing.T, runner orchestrator.Runner, run orchestrator.Run) {
+	t.Helper()
+	stampedLine := regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\dT\S+ a b c$`)
+	before, after := run.StartedAt.Add(-time.Hour), run.EndedAt.Add(time.Hour)
+	for since, wantLine := range map[time.Time]bool{before: true, after: false} {
+		var output strings.Builder
+		options := logquery.Options{TailLines: 10, Since: since, Timestamps: true}
+		err := runner.CopyRunOutput(t.Context(), &output, run.Name, options)
+		if err != nil || stampedLine.MatchString(output.String()) != wantLine || !wantLine && output.Len() > 0 {
+			t.Errorf("its output since %v is %q, %v", since, output.String(), err)
+		}
+	}
 }

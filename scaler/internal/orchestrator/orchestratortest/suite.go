@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // waitTimeout bounds every wait in the suites. It must allow a process, container or pod to start.
@@ -145,16 +146,17 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 	) bool {
 		return countReady(w) == 1
 	})
+	options := logquery.Options{TailLines: 10}
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
-		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica, 10,
-			false); err != nil {
+		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica,
+			options); err != nil {
 			t.Errorf("of replica %q: %v", replica, err)
 		}
 	}
 	for function, replica := range map[string]string{
 		"nobody-knows-me": "", fixture.OneReplicaFunction: "nobody-knows-me-0",
 	} {
-		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
+		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, function, replica, options); !errors.Is(err,
 			orchestrator.ErrNotFound) {
 			t.Errorf("of replica %q of %s: %v", replica, function, err)
 		}

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestLogsWithNumericNamespace(t *testing.T) {
+	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("a line\n"))
+	}))
+	defer edge.Close()
+	// This stub for kubectl knows only the namespace 7, and prints the arguments of `kubectl logs`.
+	script := `#!/bin/sh
+case "$*" in
+logs*"-n 7"*) echo "$*" ;;
+logs*) echo 'No resources found' >&2 ;;
+"-n 7"*) echo 'Forwarding from ` + edge.Listener.Addr().String() + ` -> 5001'; exec sleep 60 ;;
+*) echo 'namespace not found' >&2; exit 1 ;;
+esac
+`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	for _, c := range []struct {
+		args, wantOut string
+		wantStatus    int
+		wantHint      bool
+	}{
+		{"logs api -n 5", "", 1, true},
+		{"logs edge -n 5", "", 0, true},
+		{"logs api -n team", "", 1, false},
+		{"logs api -n 7", "a line\n", 0, false},
+		{"logs edge -n 7 -ft --since 2026-01-02T03:04:05+01:00",
+			"--tail 10000 --since-time 2026-01-02T02:04:05Z --timestamps --follow -n 7", 0, false},
+	} {
+		status, out, errOutput := runCLI(t, nil, strings.Fields(c.args)...)
+		hasHint := strings.Contains(errOutput, "use --tail")
+		if status != c.wantStatus || !strings.Contains(out, c.wantOut) || hasHint != c.wantHint {
+			t.Errorf("%s: %d %s%s", c.args, status, out, errOutput)
+		}
+	}
+}

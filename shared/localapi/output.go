@@ -1,0 +1,90 @@
+package localapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// ReplicaLogs is implemented by a Backend that supports all log options. The server then calls CopyReplicaLog
+// instead of Output.
+type ReplicaLogs interface {
+	CopyReplicaLog(ctx context.Context, w io.Writer, function, replica string, options logquery.Options) error
+}
+
+// RunLogs is implemented by a Runs that supports all log options. The server then calls CopyRunLog instead of
+// Output.
+type RunLogs interface {
+	CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error
+}
+
+func (s *Server) writeReplicaOutput(r *http.Request, w io.Writer, options logquery.Options) error {
+	function, replica := r.FormValue("function"), r.FormValue("replica")
+	if logs, ok := s.opts.Backend.(ReplicaLogs); ok {
+		return logs.CopyReplicaLog(r.Context(), w, function, replica, options)
+	}
+	if options.NeedsTimes() {
+		return logquery.OutdatedError("the agent")
+	}
+	return s.opts.Backend.Output(r.Context(), w, function, replica, options.TailLines, options.Follow)
+}
+
+func (s *Server) writeRunOutput(r *http.Request, w io.Writer, options logquery.Options) error {
+	if logs, ok := s.opts.Runs.(RunLogs); ok {
+		return logs.CopyRunLog(r.Context(), w, r.PathValue("name"), options)
+	}
+	if options.NeedsTimes() {
+		return logquery.OutdatedError("the agent")
+	}
+	return s.opts.Runs.Output(r.Context(), w, r.PathValue("name"), options.TailLines, options.Follow)
+}
+
+// outputHandler returns a handler that streams the log lines that writeOutput writes.
+func (s *Server) outputHandler(writeOutput func(*http.Request, io.Writer, logquery.Options) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		options, err := logquery.Parse(r.URL.Query(), time.Now())
+		if err != nil {
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: err.Error()})
+			return
+		}
+		if options.NeedsTimes() {
+			w.Header().Set(logquery.HeaderTimesApplied, "true")
+		}
+		out := &flushWriter{w: w, controller: http.NewResponseController(w)}
+		err = writeOutput(r, out, options)
+		switch {
+		case err != nil && !out.hasWritten:
+			s.writeError(w, r, err)
+		case err != nil:
+			panic(http.ErrAbortHandler) // so the client sees that the output is incomplete
+		case !out.hasWritten:
+			w.WriteHeader(http.StatusOK) // there is no output
+		}
+	}
+}
+
+// flushWriter flushes each write to the client, and fails if the client stops reading.
+type flushWriter struct {
+	w          http.ResponseWriter
+	controller *http.ResponseController
+	hasWritten bool
+}
+
+func (f *flushWriter) Write(p []byte) (int, error) {
+	if !f.hasWritten {
+		f.hasWritten = true
+		f.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	}
+	if err := f.controller.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return 0, err
+	}
+	n, err := f.w.Write(p)
+	if err == nil {
+		err = f.controller.Flush()
+	}
+	return n, err
+}
