@@ -144,7 +144,8 @@ func (cs commandSet) redriveOrPurge(
 	path = deadLettersPath(args[0]) + path
 	if len(args) == 2 {
 		if !uuidPattern.MatchString(args[1]) {
-			return program.UsageErrorf("invalid ID %q; list the dead letters with `slimfaas dead-letters ls %s`", args[1], args[0])
+			return program.UsageErrorf("invalid ID %q; list the dead letters with `slimfaas dead-letters ls %s`",
+				args[1], args[0])
 		}
 		path += "?id=" + args[1]
 	}

@@ -58,7 +58,7 @@ func (cs commandSet) logsCommand() *cobra.Command {
   slimfaas logs api --tail 20
   slimfaas logs api --since 10m --timestamps
   slimfaas logs report  # the latest run of a job`,
-		Args:              ArgsBetween(1, 2, "missing function or job name; list them with `slimfaas ls` and `slimfaas jobs`"),
+		Args:              ArgsBetween(1, 2, "missing function or job name; see `slimfaas ls` and `slimfaas jobs`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	opts := Logs{Lines: logquery.DefaultTailLines}

@@ -193,7 +193,8 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 	case "restore":
 		f.BoolVar(&inv.keepOldData, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":
-		f.StringVar(&inv.confirmedInstallationID, "installation", "", "confirm with this installation `ID` instead of at the prompt")
+		f.StringVar(&inv.confirmedInstallationID, "installation", "",
+			"confirm with this installation `ID` instead of at the prompt")
 	}
 	return f
 }
