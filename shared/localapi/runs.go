@@ -43,7 +43,7 @@ func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("DELETE "+wire.LocalPathRun, func(w http.ResponseWriter, r *http.Request) {
 		epoch, err := strconv.ParseUint(r.FormValue("epoch"), 10, 64)
 		if err != nil {
-			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or no number"})
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or not a number"})
 			return
 		}
 		if err := s.opts.Runs.DropRun(r.PathValue("name"), epoch); err != nil {
