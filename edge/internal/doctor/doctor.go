@@ -77,9 +77,13 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		return cmp.Or(cmp.Compare(a.Program, b.Program), cmp.Compare(a.Name, b.Name))
 	})
 	for _, f := range d.Functions.All() {
-		in.FunctionCount++
-		if f.Record().GetWanted() > 0 || len(f.UsableReplicas()) > 0 {
-			in.AwakeFunctions++
+		switch {
+		case len(f.UsableReplicas()) > 0:
+			in.Ready++
+		case f.Record().GetWanted() > 0:
+			in.Starting++
+		default:
+			in.Asleep++
 		}
 	}
 	return health.Diagnose(in, time.Now())

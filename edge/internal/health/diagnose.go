@@ -57,8 +57,9 @@ type Installation struct {
 	// SessionsUnknown is true if the queue could not list the edges and scalers, so Processes may lack some.
 	SessionsUnknown bool
 
-	QueueLeader, LeadingScaler    string
-	FunctionCount, AwakeFunctions int
+	QueueLeader, LeadingScaler string
+	// The numbers of functions by state.
+	Ready, Starting, Asleep int
 }
 
 // Check is the result of one of the checks of `slimfaas doctor`.
@@ -102,7 +103,9 @@ func Diagnose(in *Installation, now time.Time) []Check {
 		if in.IssuesUnknown && check.kinds != nil {
 			result.Unchecked = append(result.Unchecked, "The edge's health check did not finish in time.")
 		}
-		found := slices.DeleteFunc(slices.Clone(in.Issues), func(i Issue) bool { return !slices.Contains(check.kinds, i.Kind) })
+		found := slices.DeleteFunc(slices.Clone(in.Issues), func(issue Issue) bool {
+			return !slices.Contains(check.kinds, issue.Kind)
+		})
 		result.Issues = append(found, result.Issues...)
 		results = append(results, result)
 	}
@@ -180,9 +183,9 @@ func checkScaler(in *Installation, _ time.Time) Check {
 }
 
 func checkFunctions(in *Installation, _ time.Time) Check {
-	check := Check{Summary: fmt.Sprintf("%d of %d awake", in.AwakeFunctions, in.FunctionCount)}
-	if in.AwakeFunctions < in.FunctionCount {
-		check.Summary += " (sleeping functions are not started to test them)"
+	check := Check{Summary: fmt.Sprintf("%d ready, %d starting, %d asleep", in.Ready, in.Starting, in.Asleep)}
+	if in.Asleep > 0 {
+		check.Summary += " (sleeping functions are not tested)"
 	}
 	if in.hasIssue(FunctionTableNotSynced) || in.hasIssue(NoLeadingScaler) {
 		check.Unchecked = []string{"The edge has no current state of the replicas from a leading scaler."}

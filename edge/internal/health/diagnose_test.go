@@ -15,7 +15,9 @@ const edgeIndex, queueIndex, scalerIndex = 0, 1, 2
 
 func healthyInstallation() *Installation {
 	return &Installation{QueueLeader: "q", LeadingScaler: "s", Processes: []Process{
-		{Program: Edge, Name: "e", Status: &wire.ProcessStatus{Version: "v2", Access: &wire.AccessSettings{HasApiKeys: true}}},
+		{Program: Edge, Name: "e", Status: &wire.ProcessStatus{
+			Version: "v2", Access: &wire.AccessSettings{HasApiKeys: true},
+		}},
 		{Program: QueueNode, Name: "q", Status: &wire.ProcessStatus{
 			Version: "v2", Disk: &wire.DiskStatus{UsedPercent: 75, RejectPercent: 85},
 		}},
@@ -64,7 +66,8 @@ func TestDiagnose(t *testing.T) {
 			"disk-filling", "", "q is 76% full"},
 		"disk at its limit": {func(in *Installation) { in.Processes[queueIndex].Status.Disk.Rejecting = true },
 			"disk-full", "", "its limit of 85%"},
-		"small clock offset": {func(in *Installation) { in.Processes[scalerIndex].ClockOffset = 4 * time.Second }, "", "", ""},
+		"small clock offset": {func(in *Installation) { in.Processes[scalerIndex].ClockOffset = 4 * time.Second },
+			"", "", ""},
 		"local clock is the outlier": {func(in *Installation) {
 			in.Processes[queueIndex].ClockOffset, in.Processes[scalerIndex].ClockOffset = time.Hour, time.Hour
 		}, "clock-skew", "", "clock of e is 60m behind the others"},
@@ -86,8 +89,9 @@ func TestDiagnose(t *testing.T) {
 			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Resource: "pods", Rule: "{…}"}}
 			in.Processes = append(in.Processes, in.Processes[scalerIndex])
 		}, "missing-permission", "", "ClusterRole: {…}"},
-		"unsafe and exposed": {withAccess(&wire.AccessSettings{PublicData: true, OpenWorkers: true, UntrustedProxy: "10.0.0.9"}),
-			"public-data open-workers no-api-keys no-trusted-proxy", "", "from 10.0.0.9"},
+		"unsafe and exposed": {withAccess(&wire.AccessSettings{
+			PublicData: true, OpenWorkers: true, UntrustedProxy: "10.0.0.9",
+		}), "public-data open-workers no-api-keys no-trusted-proxy", "", "from 10.0.0.9"},
 		"unsafe on loopback": {withAccess(&wire.AccessSettings{LoopbackOnly: true, PublicData: true}),
 			"", "", "unsafe if exposed: public data, no API keys"},
 		"on loopback behind a proxy": {withAccess(&wire.AccessSettings{

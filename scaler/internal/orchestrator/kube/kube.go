@@ -77,13 +77,14 @@ type Driver struct {
 	listCount      atomic.Uint64
 
 	mu                       sync.Mutex
-	cluster                  *clusterCache                             // nil until the first listing completes
-	activeWatch              *watchSession                             // the running watch; nil until it has listed everything
-	publishedWorkloads       map[workloadRef]bool                      // those that Watch has reported and not yet reported as deleted
-	highestEpoch             uint64                                    // highest fencing token seen in a request of a leading scaler
-	loggedMissingPermissions map[string]bool                           // see logMissingPermission
-	missingPermissions       map[string]orchestrator.MissingPermission // by permissionKey
-	permissionPollInterval   time.Duration                             // overridden by tests
+	cluster                  *clusterCache        // nil until the first listing completes
+	activeWatch              *watchSession        // the running watch; nil until it has listed everything
+	publishedWorkloads       map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
+	highestEpoch             uint64               // highest fencing token seen in a request of a leading scaler
+	loggedMissingPermissions map[string]bool      // see logMissingPermission
+	permissionPollInterval   time.Duration        // overridden by tests
+	// missingPermissions holds what MissingPermissions returns, by permissionKey.
+	missingPermissions map[string]orchestrator.MissingPermission
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
 	forbiddenSince    map[string]time.Time
