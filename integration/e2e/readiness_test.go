@@ -70,7 +70,7 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 		isDown.Store(true)
 		c.Eventually(20*time.Second, "calls wait", func() error {
 			status, body, err := c.Do(0, "GET", "/function/needy/x", http.Header{"Prefer": {"wait=0"}}, nil)
-			if err != nil || status != 503 || !strings.Contains(string(body), "It depends on needed, not ready yet") {
+			if err != nil || status != 503 || !strings.Contains(string(body), "It depends on needed (not ready yet)") {
 				return fmt.Errorf("%d %s, %w", status, body, err)
 			}
 			return nil

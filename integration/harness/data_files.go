@@ -169,7 +169,7 @@ func CheckFileRanges(data DataClient) {
 			}
 		}
 		data.Expect("GET files/a.bin", "", 200, content, "Range: bytes=5-", `If-Range: "1"`)
-		data.Expect("GET files/a.bin", "", 416, fmt.Sprint("has ", size, " bytes"), fmt.Sprintf("Range: bytes=%d-", size))
+		data.Expect("GET files/a.bin", "", 416, fmt.Sprint("is ", size, " bytes"), fmt.Sprintf("Range: bytes=%d-", size))
 		data.Expect("GET files/a.bin", "", 304, "", "Range: bytes=5-", "If-None-Match: "+etag)
 		data.Expect("HEAD files/a.bin", "", 304, "", "If-None-Match: "+etag)
 		data.Expect("PUT files/a.bin", "x", 412, AnyBody, "If-None-Match: *")

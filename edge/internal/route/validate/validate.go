@@ -70,8 +70,8 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 	if r.Family == route.Counter {
 		// A counter's path is /data/sets/{id}/{operation}, so a caller may have reached it with an ID that
 		// contains a slash. The text below duplicates data.IDRule, whose package does I/O.
-		refusal.Detail += " An ID cannot contain a slash. It must consist of 1 to 200 letters, digits, dots, underscores " +
-			"and hyphens."
+		refusal.Detail += " An ID cannot contain a slash. An ID must consist of 1 to 200 letters, digits, dots, " +
+			"underscores and hyphens."
 	}
 	return r, refusal
 }
@@ -92,7 +92,7 @@ func badRequest(detail string) Refusal {
 func methodNotAllowed(method string, allowedMethods []string) Refusal {
 	return Refusal{
 		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allowedMethods,
-		Detail: "This route does not support " + method + ". Use " + strings.Join(allowedMethods, ", ") + ".",
+		Detail: "This route does not support " + method + ". Allowed methods: " + strings.Join(allowedMethods, ", ") + ".",
 	}
 }
 
