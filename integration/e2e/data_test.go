@@ -207,10 +207,10 @@ func testInvalidDataRequests(data harness.DataClient) {
 		}
 	}
 	for request, wantError := range map[string]string{
-		"POST sets/a?ttl=abc": "ttl is", "POST sets/a?ttl=9223372036854775808": "ttl is", "POST files?ttl=1.5": "ttl is",
-		"POST sets/a?ttl=%zz": "ttl is", "POST sets/a/incrby?by=x": "by is", "POST sets/a/incrby?by=1.5": "by is",
-		"POST sets/a/incrbyfloat?by=1,5": "by is", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
-		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit is", "GET sets/a?wait=soon": "wait is",
+		"POST sets/a?ttl=abc": "ttl parameter must", "POST sets/a?ttl=9223372036854775808": "ttl parameter must", "POST files?ttl=1.5": "ttl parameter must",
+		"POST sets/a?ttl=%zz": "ttl parameter must", "POST sets/a/incrby?by=x": "by parameter must", "POST sets/a/incrby?by=1.5": "by parameter must",
+		"POST sets/a/incrbyfloat?by=1,5": "by parameter must", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
+		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit parameter must", "GET sets/a?wait=soon": "wait parameter must",
 		"POST files?id=sf-internal-x-internal": `"Invalid id."`,
 	} {
 		data.Expect(request, "", 400, wantError)
@@ -403,9 +403,14 @@ func testDataCLI(data harness.DataClient) {
 		!strings.Contains(header.Get("Content-Disposition"), "notes.json") {
 		data.T.Errorf("the file has the headers %v", header)
 	}
+	cli.Run("data ls typed-1", 0, "  5 B\n")
+	data.Expect("GET files?details=true&prefix=typed-3", "", 200, fmt.Sprintf(
+		`[{"id":"typed-3","expireAtUtcTicks":-1,"size":%d,"contentType":"application/json","fileName":"notes.json"}]`,
+		len(content)))
+	data.Expect("GET files?details=maybe", "", 400, harness.AnyBody)
 	cli.Run("data rm typed-3 --file", 0, "")
-	cli.Run("data ls typed- --file", 0, "There is none.")
-	cli.Run("data get a/b", 2, "is no id")
+	cli.Run("data ls typed- --file", 0, "No items found.")
+	cli.Run("data get a/b", 2, "invalid ID")
 	cli.Run("data put typed-4 @nowhere", 1, "nowhere")
 }
 

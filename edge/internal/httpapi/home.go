@@ -20,6 +20,7 @@ type homeResponse struct {
 	Functions []homeFunction `json:"Functions"`
 	Links     []homeLink     `json:"Links"`
 	Issues    []health.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
+	Checks    []health.Check `json:"Checks,omitzero"`   // only for operators who pass ?troubles&checks
 	// NowUnixMs is the edge's time, to which SleepsAt relates. It is set together with Issues.
 	NowUnixMs int64 `json:"Now,omitempty"`
 }
@@ -132,7 +133,7 @@ func (response homeResponse) renderHTML() string {
 		b.WriteString(
 			"<p>No functions yet. To add one, annotate a deployment with <code>SlimFaas/Function: \"true\"</code>.</p>\n")
 	} else {
-		b.WriteString("<table><tr><th>function<th>state<th>replicas<th>visibility<th>why</tr>\n")
+		b.WriteString("<table><tr><th>Function<th>State<th>Replicas<th>Visibility<th>Reason</tr>\n")
 		for _, f := range response.Functions {
 			name := html.EscapeString(f.Name)
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,
