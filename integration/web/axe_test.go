@@ -3,6 +3,7 @@ package web
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,19 +16,26 @@ type axeViolation struct {
 	Nodes    []struct{ Html, FailureSummary string }
 }
 
+// screens are the window sizes of a laptop and a phone.
+var screens = []struct{ width, height int64 }{{1280, 720}, {390, 844}}
+
 // dashboardViews lists each view with its URL fragment and a JavaScript condition that is true once it has
 // rendered.
 var dashboardViews = []struct{ name, urlFragment, jsIsRendered string }{
-	{"all functions", "#", jsRowContains("busy", "busy") + " && " + jsPageContains("Waking took")},
-	{"functions that need attention", "#view=attention", jsRowContains("misspelt", "Broken")},
-	{"nothing found", "#find=nothing", jsPageContains("No function is like that")},
+	{"all functions", "#", jsRowContains("busy", "busy") + " && " + jsPageContains("Cold starts")},
+	{"functions that need attention", "#view=attention",
+		jsRowContains("misspelt", "Broken") + " && (document.querySelector('.others').open = true)"},
+	{"nothing found", "#find=nothing", jsPageContains("No functions match")},
 	{"a function that crashes",
-		"#f=crashing", "document.querySelector('section')?.innerText.includes('What would change it')"},
-	{"a function with failed calls", "#f=busy", jsPageContains("Send all again")},
+		"#f=crashing", "document.querySelector('section')?.innerText.includes('Next: ')"},
+	{"a function with failed calls", "#f=busy", jsPageContains("Redrive all")},
 	{"one call", "#f=busy",
 		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
-	{"a job", "#job=prints", "document.querySelector('.jobs h2') !== null"},
-	{"the data", "#", "(document.querySelector('.data').open = true) && " + jsPageContains("Next to end")},
+	{"a job", "#job=prints", "document.querySelector('.jobs h3') !== null"},
+	{"the metrics", "#tab=metrics", "document.querySelector('.large .plot') !== null"},
+	{"the data", "#tab=data",
+		"document.querySelector('.preview pre') !== null || " +
+			"(document.querySelector('[aria-label=\"View a-value\"][aria-expanded=false]')?.click(), false)"},
 	{"a confirmation dialog",
 		"#f=busy", "document.querySelector('dialog') !== null || (" + jsClickButton("Delete all") + " && false)"},
 }
@@ -40,6 +48,7 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 	if status, _, err := c.Do(0, "POST", "/async-function/busy/status/400", nil, nil); err != nil || status != 202 {
 		t.Fatalf("an async call: %d, %v", status, err)
 	}
+	storeData(t, c, "POST", "sets/a-value", "text/plain", "some text")
 	page := b.openDashboard(dashboardURL(c, 0))
 	for _, view := range dashboardViews {
 		page.waitFor(view.name, "location.hash = "+jsString(view.urlFragment)+", true")
@@ -47,6 +56,19 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 		page.checkAccessibility(view.name)
 		page.waitFor("the dialog is dismissed",
 			fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
+	}
+}
+
+// saveForReview writes a screenshot of the whole page to the directory SLIMFAAS_SCREENSHOTS, if that is set.
+func (ta tab) saveForReview(name string) {
+	ta.t.Helper()
+	dir := os.Getenv("SLIMFAAS_SCREENSHOTS")
+	if dir == "" {
+		return
+	}
+	path := filepath.Join(dir, strings.ReplaceAll(name, " ", "-")+".png")
+	if err := os.WriteFile(path, takeScreenshot(ta, "body"), 0o600); err != nil {
+		ta.t.Fatal(err)
 	}
 }
 
@@ -72,8 +94,13 @@ func (ta tab) checkAccessibility(view string) {
 		ta.waitFor("axe-core is loaded", script+"\n;typeof axe === 'object'")
 	}
 	for _, scheme := range []string{"light", "dark"} {
-		for _, width := range []int64{1280, 390} {
-			ta.emulateDisplay(width, 800, 1, scheme)
+		for _, screen := range screens {
+			width := screen.width
+			ta.emulateDisplay(width, screen.height, 1, scheme)
+			if ta.jsCheck("document.documentElement.scrollWidth <= innerWidth")() != nil {
+				ta.t.Errorf("%s, %d px: the page scrolls horizontally", view, width)
+			}
+			ta.saveForReview(fmt.Sprintf("%s-%d-%s", view, width, scheme))
 			violations, err := evaluate[[]axeViolation](ta,
 				"axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
 			if err != nil {

@@ -23,25 +23,25 @@ func jsLogHasStartLine(c *cluster.Cluster, replica string) string {
 // view keeps following it.
 func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
 	page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-	page.waitFor("the logs are followed", jsClickButton("Follow the logs"))
-	page.waitFor("there is no replica to read", jsPageContains("handled sleeps. Its lines come"))
+	page.waitFor("the logs are followed", jsClickButton("Follow"))
+	page.waitFor("there is no replica to read", jsPageContains("handled has no running replicas"))
 
 	page.waitFor("it is woken", jsClickButton("Wake"))
 	page.waitFor("it is ready", jsRowContains("handled", "Ready"))
 	page.waitFor("the first replica is in the log", jsLogHasStartLine(c, "fn-handled-0"))
 
-	page.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Call"))
-	page.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
+	page.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Send"))
+	page.waitFor("the response is shown", jsPageContains("200 in")+" && "+jsPageContains("Hello page"))
 
 	page.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
 	page.waitFor("there are two",
-		jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
+		jsPageContains("Manually scaled to 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
 	jsHasOldStartLines := jsLogHasStartLine(c, "fn-handled-0") + " && " + jsLogHasStartLine(c, "fn-handled-1")
 	page.waitFor("both are in the log", jsHasOldStartLines)
 
 	oldPIDs := map[int]bool{c.PID("fn-handled-0"): true, c.PID("fn-handled-1"): true}
 	page.waitFor("it is restarted", jsClickButton("Restart"))
-	page.waitFor("the restart has ended", jsPageContains("handled is restarted."))
+	page.waitFor("the restart has ended", jsPageContains("Restarted handled."))
 	c.Eventually(waitTimeout, "two new replicas run", func() error {
 		names := c.Names("fn-handled-")
 		if len(names) != 2 || oldPIDs[c.PID(names[0])] || oldPIDs[c.PID(names[1])] {
@@ -57,7 +57,7 @@ func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
 
 	page.waitFor("it is sent to sleep", jsClickButton("Sleep now"))
 	page.waitFor("it sleeps, and the manual scale is cleared",
-		jsRowContains("handled", "Asleep")+" && !"+jsPageContains("End that"))
+		jsRowContains("handled", "Asleep")+" && !"+jsPageContains("Resume autoscaling"))
 	page.waitFor("it is woken at once", jsClickButton("Wake"))
 	page.waitFor("it stays awake for its idle time", jsRowContains("handled", "sleeps in"))
 }
@@ -69,24 +69,25 @@ func testLogsInManyTabs(t *testing.T, c *cluster.Cluster, b browser) {
 	var tabs []tab
 	for range 6 {
 		page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-		page.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+		page.waitFor("the logs are followed", jsClickButton("Follow"))
 		page.waitFor("lines come", jsPageContains("| listening on"))
 		tabs = append(tabs, page)
 	}
-	tabs[0].waitFor("the first tab says why it has stopped", jsPageContains("3 other tabs follow logs"))
+	tabs[0].waitFor("the first tab says why it has stopped", jsPageContains("3 other tabs are following logs"))
 }
 
 // testLinksUsePublicPort checks that the link and the sample commands use the public port and can be copied.
 func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-	page.waitFor("there is a link", "document.querySelector('.hands a') !== null")
-	link, err := evaluate[string](page, "document.querySelector('.hands a').href")
+	page.waitFor("there is a link", "document.querySelector('.controls a') !== null")
+	link, err := evaluate[string](page, "document.querySelector('.controls a').href")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if linkURL, err := url.Parse(link); err != nil || "http://127.0.0.1:"+linkURL.Port() != c.URL(0) {
 		t.Fatalf("the link leads to %s, and the functions are at %s: %v", link, c.URL(0), err)
 	}
+	page.waitFor("the row has the same link", jsRow("handled")+".querySelector('.url a').href === "+jsString(link))
 	for _, text := range []string{link, "slimfaas call handled /", "curl -i " + c.URL(0) + "/function/handled/"} {
 		page.focusElement(fmt.Sprintf("[aria-label=%q]", "Copy "+text))
 		page.pressKeys(kb.Enter)
@@ -100,26 +101,6 @@ func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	linkTab := b.openURL(dashboardURL(c, 0) + "/#f=handled") // this tab may leave for another origin
 	linkTab.waitFor("the link is followed",
-		"((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
+		"((a) => (a.target = '', a.click(), true))("+jsRow("handled")+".querySelector('.url a'))")
 	linkTab.waitFor("the function responds", "document.body.innerText.trim() === 'Hello'")
-}
-
-// testDataSummary checks that the dashboard counts values and files, lists what expires next and updates
-// live.
-func testDataSummary(t *testing.T, c *cluster.Cluster, b browser) {
-	store := func(path string, size int) {
-		if status, body, err := c.Do(0, "POST", "/data/"+path, nil, make([]byte, size)); err != nil || status != 200 {
-			t.Fatalf("%s: %d %s %v", path, status, body, err)
-		}
-	}
-	store("sets/kept", 5)
-	store("sets/session-1?ttl=3000000", 7)
-	page := b.openDashboard(dashboardURL(c, 0))
-	page.waitFor("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
-	page.waitFor("the values are counted",
-		jsPageContains("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
-	store("files?id=report&ttl=1800000", 3<<19)
-	page.waitFor("the file is counted", jsPageContains("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
-	page.waitFor("the file expires first",
-		`/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
 }

@@ -103,7 +103,8 @@ func dashboardURL(c *cluster.Cluster, edge int) string {
 func TestDashboard(t *testing.T) {
 	b := startBrowser(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Edges: 2, Functions: functionsManifest(), Extra: jobsManifest(), Env: []string{"EDGE_PUBLIC_ADDRESS="},
+		Queues: 1, Edges: 2, Functions: functionsManifest() + problemsManifest(t), Extra: jobsManifest(),
+		Env: []string{"EDGE_PUBLIC_ADDRESS="},
 	})
 	for _, part := range []struct {
 		name string
@@ -115,10 +116,14 @@ func TestDashboard(t *testing.T) {
 		{"opens in ten tabs", testTenTabs},
 		{"controls functions", testFunctionControls},
 		{"shows the data", testDataSummary},
+		{"browses the data", testDataBrowser},
+		{"shows data as text", testDataIsShownAsText},
 		{"follows logs in many tabs", testLogsInManyTabs},
 		{"names the port of the functions", testLinksUsePublicPort},
 		{"escapes HTML", testEscapesHTML},
 		{"deletes dead letters in bulk", testBulkDelete},
+		{"explains problems in one click", testExplainsProblems},
+		{"starts with the list", testListIsOnFirstScreen},
 		{"is used by keyboard alone", testKeyboardNavigation},
 		{"passes axe-core", testAccessibility},
 		{"retries a failed script", testRetriesFailedScript},
@@ -211,7 +216,7 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 				err = fmt.Errorf("no dead letter: %s", body)
 			}
 			return err
-		}, jsRowContains("busy", "1 call failed for good")},
+		}, jsRowContains("busy", "1 dead letter")},
 	} {
 		step.action()
 		delay := measureDisplayLag(p, step.description, step.apiCheck, step.jsPageCheck)
@@ -264,17 +269,17 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 		p.waitFor(function+" opens",
 			fmt.Sprintf("location.hash = '#f=%s', document.querySelector('section') !== null", function))
 		p.waitFor("the details explain "+function,
-			"document.querySelector('section').innerText.includes('What would change it')")
+			"document.querySelector('section').innerText.includes('Next: ')")
 	}
 	p.waitFor("the subscriptions of busy are shown",
-		"document.querySelector('section').innerText.includes("+jsString("It hears "+xssPayload)+")")
+		"document.querySelector('section').innerText.includes("+jsString("Subscribed to "+xssPayload)+")")
 	p.waitFor("a call opens",
 		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)")
 	for _, part := range []string{"X-Odd: " + xssPayload, "\n\n" + xssPayload} {
 		p.waitFor("its header and its body are there",
 			"document.querySelector('article pre').innerText.includes("+jsString(part)+")")
 	}
-	p.waitFor("the jobs open", "document.querySelector('.jobs').open = true")
+	p.waitFor("the jobs open", jsOpenTab("Jobs"))
 	for _, job := range []string{"prints", "fails"} {
 		p.waitFor("the job opens", jsClickButton(job+":"))
 		p.waitFor("its run has ended", jsPageContains("Succeeded")+" || "+jsPageContains("Failed"))
@@ -294,6 +299,12 @@ func jsClickButton(text string) string {
 		"b.innerText.trim().startsWith(%s)); b?.click(); return b !== undefined })()", jsString(text))
 }
 
+// jsOpenTab returns an expression that clicks the link to a section of the dashboard. It is true if there was one.
+func jsOpenTab(title string) string {
+	return fmt.Sprintf("((a) => (a?.click(), a !== undefined))([...document.querySelectorAll('.tabs a')].find((a) => "+
+		"a.innerText === %s))", jsString(title))
+}
+
 // testBulkDelete deletes the dead letters of all functions that match a filter, after a confirmation that
 // shows their number.
 func testBulkDelete(t *testing.T, c *cluster.Cluster, b browser) {
@@ -311,14 +322,14 @@ func testBulkDelete(t *testing.T, c *cluster.Cluster, b browser) {
 		return err
 	})
 	p := b.openDashboard(dashboardURL(c, 0))
-	p.waitFor("both have failed", jsRowContains("busy", "failed for good")+" && "+jsRowContains("odd", "failed for good"))
+	p.waitFor("both have failed", jsRowContains("busy", "dead letter")+" && "+jsRowContains("odd", "dead letter"))
 	p.waitFor("the page counts those that match",
-		"(location.hash = '#view=attention') && "+jsPageContains("of 2 functions failed for good."))
+		"(location.hash = '#view=attention') && "+jsPageContains("dead letters in 2 functions."))
 	p.waitFor("there is a button for them", jsClickButton("Delete these"))
 	p.waitFor("it asks first, and the focus is on Cancel",
-		"document.querySelector('dialog').innerText.includes('of 2 functions') && "+jsFocusedText("Cancel"))
+		"document.querySelector('dialog').innerText.includes('in 2 functions') && "+jsFocusedText("Cancel"))
 	p.waitFor("it is confirmed", "document.querySelector('dialog .sure').click(), true")
-	p.waitFor("none is left", "!"+jsPageContains("failed for good"))
+	p.waitFor("none is left", "!"+jsRowContains("busy", "dead letter")+" && !"+jsRowContains("odd", "dead letter"))
 }
 
 // testKeyboardNavigation finds, opens and wakes a function, then redrives and deletes dead letters, without a
@@ -362,18 +373,18 @@ func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("all functions are there again", "document.querySelectorAll('[data-name]').length > 1")
 
 	open("busy")
-	tabTo("Send all again")
+	tabTo("Redrive all")
 	p.pressKeys(kb.Enter)
 	p.waitFor("it asks first, and the focus is on Cancel",
 		"document.querySelector('dialog')?.open === true && "+jsFocusedText("Cancel"))
 	p.pressKeys(kb.Tab + kb.Enter)
-	p.waitFor("the calls were sent again", jsPageContains("queued again"))
-	p.waitFor("they have failed again", jsRowContains("busy", "failed for good"))
+	p.waitFor("the calls were sent again", jsPageContains(" redriven."))
+	p.waitFor("they have failed again", jsRowContains("busy", "dead letter"))
 	tabTo("Delete all")
 	p.pressKeys(kb.Enter)
 	p.waitFor("it asks first", "document.querySelector('dialog')?.open === true && "+jsFocusedText("Cancel"))
 	p.pressKeys(kb.Tab + kb.Enter)
-	p.waitFor("no failed call is left", "!"+jsRowContains("busy", "failed for good"))
+	p.waitFor("no failed call is left", "!"+jsRowContains("busy", "dead letter"))
 }
 
 // testRetriesFailedScript checks that the dashboard recovers when one of its scripts fails to load.
@@ -388,7 +399,7 @@ func testRetriesFailedScript(t *testing.T, c *cluster.Cluster, b browser) {
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	b.openDashboard(server.URL).waitFor("the jobs are there", "document.querySelector('.jobs summary') !== null")
+	b.openDashboard(server.URL+"/#tab=jobs").waitFor("the jobs are there", "document.querySelector('.jobs') !== null")
 	if !hasRefusedOnce.Load() {
 		t.Error("the script was never requested")
 	}
@@ -414,7 +425,7 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 	proxy := httptest.NewServer(newEdgeProxy(t, edge))
 	t.Cleanup(proxy.Close)
 	const jsShowsStale = "document.querySelector('main.old') !== null && " +
-		"document.querySelector('h1').innerText.includes('No word')"
+		"document.querySelector('h1').innerText.includes('Disconnected')"
 	pages := map[string]tab{"directly": b.openDashboard(edge), "through a proxy": b.openDashboard(proxy.URL)}
 	for route, p := range pages {
 		p.waitFor("it is live "+route, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")

@@ -70,9 +70,10 @@ func testNoFalseAlarms(s faultyStack, page tab) {
 	}
 }
 
-// checkHeadlineStayedHealthy checks that the only headline since the last check was "All is well."
+// checkHeadlineStayedHealthy checks that the headline has reported no problem since the last check.
 func (s faultyStack) checkHeadlineStayedHealthy(page tab) {
-	const jsTakeOtherHeadlines = `{ sentences.delete('All is well.'); const all = [...sentences].join('; '); sentences.clear(); all }`
+	const jsTakeOtherHeadlines = `{ sentences.delete('No problems detected.');
+		const all = [...sentences].join('; '); sentences.clear(); all }`
 	if otherHeadlines, err := evaluate[string](page, jsTakeOtherHeadlines); err != nil || otherHeadlines != "" {
 		s.t.Errorf("unexpected headlines: %s (%v)", otherHeadlines, err)
 	}

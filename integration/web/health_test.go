@@ -18,7 +18,7 @@ const (
 	reportTimeout   = 5 * time.Second  // after a health issue begins
 	recoveryTimeout = 10 * time.Second // after it ends
 
-	jsHeadlineIsHealthy = "document.querySelector('h1')?.innerText.trim() === 'All is well.'"
+	jsHeadlineIsHealthy = "document.querySelector('h1')?.innerText.trim() === 'No problems detected.'"
 )
 
 // faultyStack is a running stack into which tests inject faults. Its programs check for marker files in dir

@@ -196,12 +196,13 @@ func serveStaticTable(t *testing.T, edge string, functions int) string {
 	}
 	var table strings.Builder
 	table.WriteString(
-		`<!doctype html><html lang="en"><meta charset="utf-8"><title>Static</title><link rel="stylesheet" href="style.css"><table><tbody>`)
+		`<!doctype html><html lang="en"><meta charset="utf-8"><title>Static</title><link rel="stylesheet" href="style.css">` +
+			`<table class="functions"><tbody>`)
 	for i := range functions {
 		fmt.Fprintf(&table,
 			`<tr class="ready"><th scope="row"><a href="#f=f-%04[1]d">f-%04[1]d</a></th><td class="state"><i></i>Ready</td>`+
-				`<td class="why">it was called of late</td><td class="figure">1</td><td class="figure"></td><td class="figure">0.2</td>`+
-				`<td class="figure"></td><td class="figure"></td></tr>`, i)
+				`<td class="why">recently active</td><td class="figure">1</td><td class="figure"></td><td class="figure">0.2</td>`+
+				`<td class="figure"></td><td class="figure"></td><td class="url"><a href="/">Open</a></td></tr>`, i)
 	}
 	table.WriteString("</table>")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

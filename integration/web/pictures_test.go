@@ -66,7 +66,7 @@ func TestPictures(t *testing.T) {
 	}
 	p := b.openDashboard(dashboardURL(c, 0))
 	p.waitFor("the shop is open", jsRowContains("shop", "Ready")+" && "+jsRowContains("search", "Ready"))
-	p.waitFor("the plots are there", jsPageContains("Waking took"))
+	p.waitFor("the plots are there", jsPageContains("Cold starts"))
 	startBackgroundTraffic(t, c)
 	rarelyCalled := []string{"translate", "newsletter", "reports", "webhooks"}
 	for i := range 10 { // build three minutes of history, with some wakes and errors
@@ -98,18 +98,21 @@ func TestPictures(t *testing.T) {
 			return png.Encode(w, toPaletted(frame, commonColors(frame)))
 		})
 	}
-	saveLightAndDark("functions", 1200, 890, "")
-	saveLightAndDark("phone", 390, 1100, "")
+	saveLightAndDark("functions", 1280, 840, "")
+	saveLightAndDark("phone", 390, 844, "")
 
 	p.emulateDisplay(1200, 900, 1.5, "light")
 	treeLines := accessibilityTree(p)
-	p.pressKeys(strings.Repeat(kb.Tab, 3) + strings.Repeat(kb.ArrowLeft, 5))
-	p.waitFor("keys have chosen a moment", "document.activeElement.querySelector('.chosen') !== null")
+	p.focusElement("[data-plot=CallMs] [role=slider]")
+	p.pressKeys(strings.Repeat(kb.ArrowLeft, 5))
+	p.waitFor("keys have chosen a moment", "document.activeElement.querySelector('.tooltip') !== null")
+	p.waitFor("the tooltip has room", "document.querySelector('.metrics').style.paddingBottom = '3.5rem', true")
 	saveScreenshot("keyboard", p, overallPlots)
+	p.waitFor("the room is removed", "document.querySelector('.metrics').style.paddingBottom = '', true")
 	p.waitFor("the plot is left", "document.activeElement.blur(), true")
 
 	p.emulateDisplay(1000, 370, 1, "light")
-	p.waitFor("the table fills the window", "document.querySelector('nav').scrollIntoView(), scrollBy(0, -16), true")
+	p.waitFor("the table fills the window", "document.querySelector('.filters').scrollIntoView(), scrollBy(0, -16), true")
 	recording := &screenRecording{p: p}
 	recording.recordUntil("it sleeps", jsRowContains("translate", "Asleep"), time.Second)
 	post("/wake-function/translate")
@@ -121,26 +124,36 @@ func TestPictures(t *testing.T) {
 		post("/async-function/invoices/status/400")
 	}
 	p.waitFor("the function with failed calls opens", "location.hash = 'view=attention&f=invoices', true")
-	p.waitFor("they are listed", jsPageContains("Send all again"))
+	p.waitFor("they are listed", jsPageContains("Redrive all"))
 	p.waitFor("a second replica is asked for",
 		"document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
-	p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+	p.waitFor("the logs are followed", jsClickButton("Follow"))
 	p.waitFor("both replicas have printed",
 		jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
 	p.waitFor("the table has its head at its top", "scrollTo(0, 0), true")
-	saveLightAndDark("function", 1200, 960, "table")
+	saveLightAndDark("function", 1280, 960, "table")
 	p.waitFor("a call opens",
 		"document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
-	p.waitFor("its steps are there", jsPageContains("It failed for good"))
+	p.waitFor("its steps are there", jsPageContains("Failed permanently"))
 	saveLightAndDark("call", 1200, 900, ".call")
 
 	post("/job/nightly-backup")
-	p.waitFor("the jobs open", "location.hash = 'f=', document.querySelector('.jobs').open = true")
+	p.waitFor("the jobs open", "location.hash = 'tab=jobs', true")
 	p.waitFor("the job opens", jsClickButton("nightly-backup"))
 	p.waitFor("a run has ended", jsPageContains("Succeeded"))
 	p.waitFor("its output opens", jsClickButton("Output"))
 	p.waitFor("the output is there", jsPageContains("214 files saved"))
 	saveLightAndDark("jobs", 1200, 900, ".jobs")
+
+	storeData(t, c, "POST", "sets/cart-1042?ttl=1800000", "", `{"customer": 1042, "items": [{"sku": "TEA-250", "count": 2}]}`)
+	storeData(t, c, "POST", "sets/cart-1043?ttl=3300000", "", `{"customer": 1043, "items": []}`)
+	storeData(t, c, "POST", "sets/feature-flags", "", `{"newCheckout": true}`)
+	storeData(t, c, "POST", "sets/visits", "", "48213")
+	storeData(t, c, "PUT", "files/report.csv?ttl=86400000", "text/csv", strings.Repeat("TEA-250,2\n", 20_000))
+	p.waitFor("the data opens", jsOpenTab("Data"))
+	p.waitFor("a value opens", jsClickLabel("View cart-1042"))
+	p.waitFor("its content is there", jsPageContains("TEA-250"))
+	saveLightAndDark("data", 1200, 900, ".data")
 
 	treeTab := renderTree(b, treeLines)
 	treeTab.emulateDisplay(1000, 900, 1.5, "light")

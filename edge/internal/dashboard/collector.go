@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -96,6 +97,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 	healthInput.Functions = make([]health.Function, 0, len(functions))
 	for _, f := range functions {
 		row := DescribeFunction(f)
+		row.Reason = function.DisplayReason(row.Reason)
 		totalLoad := c.localLoad(f, now)
 		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
 		row.InFlight, row.PendingRequests, row.Streams = totalLoad.inFlight, totalLoad.pendingRequests, totalLoad.streams
@@ -242,7 +244,7 @@ func HostOf(f *replica.Function) string {
 // isIdle reports whether a function is awake only because its idle timeout has not expired yet. Scalers of
 // releases up to commit 175a176 do not set the Idle field, so they are recognized by their reason text.
 func isIdle(record *wire.FunctionRecord) bool {
-	return record.GetIdle() || record.GetReason() == "it was active within its idle time"
+	return record.GetIdle() || record.GetReason() == function.ReasonIdle
 }
 
 // predictSleepTime returns when the function will scale to zero if it gets no more calls, or the zero time if

@@ -23,3 +23,11 @@ func TestSnapshotHasAddressAndWarning(t *testing.T) {
 		t.Errorf("row = %+v, want the host without a wildcard and the first warning", row)
 	}
 }
+
+func TestSnapshotTranslatesReasonOfOlderScaler(t *testing.T) {
+	t.Parallel()
+	collector := newCollector(&wire.FunctionRecord{Name: "shop", Reason: "it sleeps: nobody calls it"})
+	if got := collector.Collect(time.Now()).Functions[0].Reason; got != "no recent calls" {
+		t.Errorf("Reason = %q, want no recent calls", got)
+	}
+}

@@ -1,17 +1,32 @@
-// Aggregates the time steps of GET /history into a readable number of columns.
+// Turns the time steps of GET /history into a readable number of columns.
 
-const minSteps = 18; // a plot shows this many steps even if the history is shorter
+const minColumns = 18; // a chart shows this many even if the history is shorter
 const maxColumns = 60;
-const widths = [1, 2, 3, 6, 12, 18]; // steps per column; each gives a round duration in both ranges
+
+// The ranges: their length, and the round column widths to choose from, in seconds.
+const ranges = {
+  hour: [3600, [10, 20, 30, 60]],
+  week: [7 * 86400, [600, 1200, 1800, 3600, 7200, 10800]],
+};
+
+const percentiles = ["CallP50Ms", "CallP95Ms", "WakeP50Ms", "WakeP95Ms"];
+
+// columnWidth returns the time in milliseconds that a column should cover, given how much history there is.
+export function columnWidth({ Range, Since, Now }) {
+  const [length, widths] = ranges[Range];
+  const seconds = Math.min(length, (Now - Since) / 1000);
+  return 1000 * widths.find((width) => seconds / width <= maxColumns);
+}
 
 // columns starts at the first step with data. Columns are aligned to round times, so that their values stay stable
-// as time passes.
-export function columns(past) {
-  const { From, Step, Since, Now } = past;
-  const steps = past.Calls.length;
-  const known = Math.min(steps - 1, Math.max(0, Math.floor((Since - From) / Step)));
-  const first = Math.min(known, steps - minSteps);
-  const width = Step * (widths.find((n) => (steps - first) / n <= maxColumns) ?? widths.at(-1));
+// as time passes. The queue normally sends one step per column. An older queue sends narrower steps, whose counts
+// and means are merged here. Percentiles cannot be merged, so such columns have none.
+export function columns(history) {
+  const { From, Step, Since, Now } = history;
+  const steps = history.Calls.length;
+  const width = Math.max(Step, columnWidth(history));
+  const firstKnown = Math.min(steps - 1, Math.max(0, Math.floor((Since - From) / Step)));
+  const first = Math.max(0, Math.min(firstKnown, steps - minColumns));
   const all = [];
   for (let i = first; i < steps; i++) {
     const from = From + i * Step;
@@ -20,11 +35,12 @@ export function columns(past) {
     }
     const c = all.at(-1);
     c.to = Math.min(Now, from + Step);
-    if (i < known) continue;
+    if (i < firstKnown) continue;
     c.steps++;
-    for (const name of ["Calls", "Errors", "Replicas", "Wakes"]) c[name] += past[name][i];
-    c.CallMs += past.CallMs[i] * past.Calls[i];
-    c.WakeMs += past.WakeMs[i] * past.Wakes[i];
+    for (const name of ["Calls", "Errors", "Replicas", "Wakes"]) c[name] += history[name][i];
+    c.CallMs += history.CallMs[i] * history.Calls[i];
+    c.WakeMs += history.WakeMs[i] * history.Wakes[i];
+    if (width === Step) for (const name of percentiles) c[name] = history[name]?.[i];
   }
   for (const c of all) {
     c.CallMs /= c.Calls || 1;

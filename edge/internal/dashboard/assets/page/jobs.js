@@ -1,24 +1,25 @@
 import { Component, html } from "./preact-htm.js";
-import { Output, request } from "./paged.js";
-import { formatTime, formatDuration } from "./words.js";
+import { request } from "./api.js";
+import { formatDuration, formatTime, ticksToUnixMs } from "./format.js";
+import { go } from "./links.js";
+import { Output } from "./output.js";
 
-const pollIntervalMs = 2000; // while the list is open
+const pollIntervalMs = 2000;
 const pageSize = 20; // runs shown at first, and added by each click on "more"
 
-const ticksToUnixMs = (ticks) => (ticks - 621355968e9) / 1e4; // .NET ticks are 100 ns since the year 1
-
-// Jobs lists the jobs, their runs and their schedules. It polls the edge only while it is open.
+// Jobs lists the jobs, their runs and their schedules.
 export class Jobs extends Component {
   state = { jobs: null, runs: null, shown: pageSize, note: "", done: "" };
 
   componentDidMount() {
-    this.timer = setInterval(() => this.props.open && !document.hidden && this.load(), pollIntervalMs);
-    if (this.props.open) this.load();
+    this.timer = setInterval(() => !document.hidden && this.load(), pollIntervalMs);
+    this.load();
   }
 
-  componentDidUpdate({ open, job }) {
-    if (job !== this.props.job) this.setState({ runs: null, shown: pageSize, done: "" });
-    if (this.props.open && (!open || job !== this.props.job)) this.load();
+  componentDidUpdate({ job }) {
+    if (job === this.props.job) return;
+    this.setState({ runs: null, shown: pageSize, done: "" });
+    this.load();
   }
 
   componentWillUnmount() {
@@ -29,7 +30,7 @@ export class Jobs extends Component {
     const { job } = this.props;
     try {
       const [jobs, runs] = await Promise.all([request("GET", "jobs/status"), job ? request("GET", `job/${job}`) : null]);
-      if (job === this.props.job) this.setState({ jobs, runs, note: jobs.length ? "" : "There is no job." });
+      if (job === this.props.job) this.setState({ jobs, runs, note: jobs.length ? "" : "No jobs are defined." });
     } catch (error) {
       this.setState({ note: error.message });
     }
@@ -53,7 +54,7 @@ export class Jobs extends Component {
   // start submits a run with the arguments from the input field.
   start() {
     const args = this.base.querySelector("[name=arguments]").value.split(/\s+/).filter(Boolean);
-    this.act("POST", `job/${this.props.job}`, args.length ? { Args: args } : {}, "It is queued.");
+    this.act("POST", `job/${this.props.job}`, args.length ? { Args: args } : {}, "Job run queued.");
   }
 
   // job renders the selected job, with its schedules and runs.
@@ -64,46 +65,46 @@ export class Jobs extends Component {
         <div class="whole">
           ${job.Problems?.length > 0 && html`<ul>${job.Problems.map((text) => html`<li>${text}</li>`)}</ul>`}
           <p class="actions">
-            <input name="arguments" class="path" placeholder="arguments" aria-label="Arguments, with blanks between them" />
+            <input name="arguments" class="path" placeholder="Arguments" aria-label="Arguments, separated by spaces" />
             <button onClick=${() => this.start()}>Run ${job.Name}</button>
             <output role="status">${done}</output>
           </p>
         </div>
         <div>
-          <h2>Schedules</h2>
-          ${job.Schedules.length === 0 && html`<p class="quiet">There is none.</p>`}
+          <h3>Schedules</h3>
+          ${job.Schedules.length === 0 && html`<p class="quiet">No schedules.</p>`}
           <ul class="lines">
             ${job.Schedules.map((s) => html`
               <li key=${s.Id} class=${s.Problem ? "bad" : ""}>
                 <code>${s.Schedule}</code>
-                <span>${s.TimeZone ?? ""} ${s.Problem || (s.NextExecutionTimestamp ? `next at ${formatTime(s.NextExecutionTimestamp * 1000)}` : "never due")}</span>
+                <span>${s.TimeZone ?? ""} ${s.Problem || (s.NextExecutionTimestamp ? `next run at ${formatTime(s.NextExecutionTimestamp * 1000)}` : "no upcoming run")}</span>
               </li>`)}
           </ul>
         </div>
         <div>
-          <h2>Runs</h2>
-          ${!runs?.length && html`<p class="quiet">${runs ? "No run is known." : "…"}</p>`}
+          <h3>Runs</h3>
+          ${!runs?.length && html`<p class="quiet">${runs ? "No runs yet." : "Loading…"}</p>`}
           <ul class="lines">
             ${runs?.slice(0, shown).map((r) => html`
               <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
                 <time>${formatTime(ticksToUnixMs(r.StartTimestamp || r.InQueueTimestamp))}</time>
-                <span>${r.Status}${r.Status === "Queued" ? `, for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}` : ""}</span>
-                ${["Queued", "Running", "Starting"].includes(r.Status) && html`<button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "It is ended.")}>End</button>`}
+                <span>${r.Status}${r.Status === "Queued" ? ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}` : ""}</span>
+                ${["Queued", "Running", "Starting"].includes(r.Status) && html`<button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "Job run cancelled.")}>Cancel run</button>`}
                 <${Output} stamp=${r.Status} read=${() => this.output(r.Id)} />
               </li>`)}
           </ul>
-          ${runs?.length > shown && html`<p><button onClick=${() => this.setState({ shown: shown + pageSize })}>${runs.length - shown} more</button></p>`}
+          ${runs?.length > shown && html`<p><button onClick=${() => this.setState({ shown: shown + pageSize })}>Show ${runs.length - shown} more</button></p>`}
         </div>
       </div>
     `;
   }
 
-  render({ open, job, go }, state) {
+  render({ job }, state) {
     const { jobs, note } = state;
     const chosen = jobs?.find((j) => j.Name === job);
     return html`
-      <details class="jobs" open=${open} onToggle=${(event) => event.target.open !== this.props.open && go({ jobs: event.target.open ? "open" : "", job: "" })}>
-        <summary>Jobs</summary>
+      <div class="jobs card">
+        <h2>Jobs</h2>
         ${note && html`<p class="quiet">${note}</p>`}
         <p class="actions choice">
           ${jobs?.map((j) => html`
@@ -112,7 +113,8 @@ export class Jobs extends Component {
             </button>`)}
         </p>
         ${chosen && this.job(chosen, state)}
-      </details>
+        ${!chosen && jobs?.length > 0 && html`<p class="quiet">Select a job to see its schedules and runs.</p>`}
+      </div>
     `;
   }
 }

@@ -1,18 +1,9 @@
-// A function's public URL, and commands to copy.
+// Commands and URLs to copy.
 
 import { Component, html } from "./preact-htm.js";
+import { addressOf } from "./links.js";
 
 const copiedNoticeMs = 2000; // how long a button shows "Copied"
-
-// addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
-// own port must not be used, because a function's scripts would have operator permissions there.
-export function addressOf(name, { Port, Host, TLS } = {}) {
-  const scheme = TLS ? "https" : "http";
-  const here = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
-  const named = Host?.endsWith(".localhost") ? here && Port : Host;
-  if (named) return `${scheme}://${Host}${Port ? `:${Port}` : ""}/`;
-  return Port ? `${scheme}://${location.hostname}:${Port}/function/${name}/` : "";
-}
 
 // Copy is a text with a button that copies it.
 export class Copy extends Component {
@@ -42,17 +33,17 @@ export class Copy extends Component {
   }
 }
 
-export function Commands({ name, known }) {
-  const port = known?.Public?.Port;
+// Commands lists the commands that call and inspect a function.
+export function Commands({ name, system }) {
   const commands = [
     `slimfaas call ${name} /`, `slimfaas call ${name} / --async`, `slimfaas logs ${name} -f`,
-    `slimfaas explain ${name}`, port && `curl -i ${addressOf(name, { ...known.Public, Host: "" })}`,
+    `slimfaas explain ${name}`, system.Port && `curl -i ${addressOf({ Name: name }, system)}`,
   ];
   return html`
     <div class="commands">
-      <h2>From a terminal</h2>
+      <h2>Command line</h2>
       ${commands.filter(Boolean).map((text) => html`<${Copy} key=${text} text=${text} />`)}
-      ${known && !port && html`<p class="quiet">In Kubernetes, add <code>-n</code> and the namespace of SlimFaas.</p>`}
+      ${!system.Port && html`<p class="quiet">On Kubernetes, add <code>-n</code> with the namespace of SlimFaas.</p>`}
     </div>
   `;
 }

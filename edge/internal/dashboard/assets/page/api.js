@@ -1,0 +1,40 @@
+// Requests to the edge's API.
+
+export const edge = new URL("..", import.meta.url);
+
+// send calls the edge's API and returns the response. On an error status it throws an Error with that status.
+export async function send(method, path, body) {
+  const headers = body ? { "Content-Type": "application/json" } : {};
+  const response = await fetch(new URL(path, edge), { method, headers, body: body && JSON.stringify(body) });
+  if (response.ok) return response;
+  const problem = await response.json().catch(() => null);
+  const message = problem?.detail ?? problem?.title ?? `The edge responded with status ${response.status}.`;
+  throw Object.assign(new Error(message), { status: response.status });
+}
+
+// request is like send, but returns the body as parsed JSON or as text.
+export async function request(method, path, body) {
+  const response = await send(method, path, body);
+  return response.headers.get("Content-Type")?.includes("json") ? response.json() : response.text();
+}
+
+const throttleMs = 1000;
+
+// throttle returns a function that calls load immediately, but at most once a second.
+export function throttle(load) {
+  let busy = false;
+  let pending = false;
+  const refresh = async () => {
+    if (busy) {
+      pending = true;
+      return;
+    }
+    busy = true;
+    pending = false;
+    await load();
+    await new Promise((done) => setTimeout(done, throttleMs));
+    busy = false;
+    if (pending) refresh();
+  };
+  return refresh;
+}

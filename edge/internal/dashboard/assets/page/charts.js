@@ -1,0 +1,122 @@
+import { Component, html } from "./preact-htm.js";
+import { formatPeriod, ticks } from "./axis.js";
+import { columns } from "./columns.js";
+import { formatDecimal, formatDuration, formatLatency, pluralize } from "./format.js";
+
+const formatTotal = (n) => formatDecimal(Math.round(n));
+
+// durationChart shows percentiles. Where they were not recorded it shows the mean, under that name.
+const durationChart = (title, prefix, count, noun) => ({
+  title,
+  format: formatLatency,
+  series(c) {
+    if (c[`${prefix}P95Ms`]) return [["p50", c[`${prefix}P50Ms`] ?? 0], ["p95", c[`${prefix}P95Ms`]]];
+    return c[count] ? [["mean", c[`${prefix}Ms`]]] : [];
+  },
+  note(c) {
+    const samples = c[`${prefix}Samples`];
+    if (samples > 0 && samples < c[count]) return `${samples} of ${pluralize(c[count], noun)}`;
+    return c[count] ? pluralize(c[count], noun) : `no ${noun}s`;
+  },
+});
+
+// The charts, by field name. series returns the values of a column or of the total, each as [label, value].
+const charts = {
+  Calls: { title: "Calls", format: formatTotal, isSum: true, series: (c) => [["", c.Calls]], note: () => "" },
+  Errors: {
+    title: "Errors", format: formatTotal, isSum: true, series: (c) => [["", c.Errors]],
+    note: (c) => (c.Errors && c.Calls ? `${formatDecimal((100 * c.Errors) / c.Calls)}%` : ""),
+  },
+  CallMs: durationChart("Latency", "Call", "Calls", "call"),
+  WakeMs: durationChart("Cold starts", "Wake", "Wakes", "start"),
+  Replicas: { title: "Replicas", format: formatDecimal, isLevel: true, series: (c) => [["", c.Replicas]], note: () => "average" },
+};
+
+// drawSeries returns one path per series. The highest series is drawn first, so that it lies behind the others.
+function drawSeries(values, top, gap) {
+  const paths = { p95: "", p50: "", mean: "", "": "" };
+  values.forEach((column, i) => {
+    for (const [label, value] of column) {
+      if (value > 0) paths[label] += `M${i + gap} 100v-${Math.max(3, (100 * value) / top).toFixed(1)}h${1 - 2 * gap}V100z`;
+    }
+  });
+  return Object.entries(paths).map(([label, d]) => d && html`<path class=${label} d=${d} />`);
+}
+
+// Charts renders a response of GET /history. The pointer, a touch or the arrow keys select one time in all charts.
+export class Charts extends Component {
+  state = { at: null, active: "" }; // the selected time, and the chart that shows the tooltip
+
+  handlePointer(event, name, all) {
+    const { left, width } = event.currentTarget.getBoundingClientRect();
+    this.select(name, all, Math.floor(((event.clientX - left) / width) * all.length));
+  }
+
+  handleKey(event, name, all, i) {
+    const by = {
+      ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageDown: -10, PageUp: 10, Home: -i, End: all.length,
+    }[event.key];
+    if (by === undefined || event.altKey || event.ctrlKey || event.metaKey) return;
+    event.preventDefault();
+    event.stopPropagation();
+    this.select(name, all, i + by);
+  }
+
+  select(active, all, i) {
+    const { from } = all[Math.max(all.findIndex((c) => c.steps), Math.min(all.length - 1, i))];
+    if (from !== this.state.at || active !== this.state.active) this.setState({ at: from, active });
+  }
+
+  renderChart(name, { all, width }, selected) {
+    const { history, scope } = this.props;
+    const { title, format, series, note, isSum, isLevel } = charts[name];
+    const values = all.map(series);
+    const top = Math.max(0, ...values.flat().map(([, value]) => value));
+    const shown = all[selected] ?? history.Total;
+    const i = selected < 0 ? all.length - 1 : selected;
+    const texts = [...values[i].map(([label, value]) => `${label} ${format(value)}`.trim()), note(all[i])];
+    const valueText = texts.filter(Boolean).join(", ");
+    const hasGreyBars = values.some((column) => column[0]?.[0] === "mean") && series(shown)[0]?.[0] !== "mean";
+    const point = (event) => this.handlePointer(event, name, all);
+    const clear = () => this.state.active === name && this.setState({ at: null, active: "" });
+    return html`
+      <div class="plot" data-plot=${name}>
+        <p>
+          <span class="title">${title} <small class="note">${note(shown)}</small></span>
+          ${series(shown).map(([label, value]) => html`
+            <span class="value">${label && html`<small class=${label}>${label}</small> `}<strong>${format(value)}</strong></span> `)}
+          ${series(shown).length === 0 && html`<strong>–</strong>`}
+        </p>
+        <p class="scale">
+          ${top > 0 && `${format(top)}${isSum ? ` per ${formatDuration(0, width)}` : ""}`}
+          ${hasGreyBars && html`<small class="mean">mean</small>`}
+        </p>
+        <div role="slider" tabindex="0" aria-label=${`${title} of ${scope} over time`}
+          aria-valuemin=${all.findIndex((c) => c.steps)} aria-valuemax=${all.length - 1} aria-valuenow=${i}
+          aria-valuetext=${`${valueText}, ${formatPeriod(all[i], width)}`}
+          onPointerMove=${point} onPointerDown=${point} onBlur=${clear}
+          onPointerLeave=${(event) => event.pointerType !== "touch" && clear()}
+          onKeyDown=${(event) => this.handleKey(event, name, all, i)}>
+          <svg viewBox=${`0 0 ${all.length} 100`} preserveAspectRatio="none" aria-hidden="true">
+            ${drawSeries(values, top, isLevel ? 0 : 0.125)}
+            ${selected >= 0 && html`<line x1=${selected + 0.5} x2=${selected + 0.5} y2="100" />`}
+          </svg>
+          ${selected >= 0 && this.state.active === name && html`
+            <div class="tooltip" style=${{ "--at": `${(100 * (selected + 0.5)) / all.length}%` }}>
+              <time>${formatPeriod(shown, width)}</time> ${valueText}
+            </div>`}
+        </div>
+        <div class="axis" aria-hidden="true">
+          ${ticks(all[0].from, all[0].from + all.length * width).map(({ position, label }) => html`
+            <span style=${{ left: `${100 * position}%` }}>${label}</span>`)}
+        </div>
+      </div>
+    `;
+  }
+
+  render({ history }, { at }) {
+    const layout = columns(history);
+    const selected = at === null ? -1 : layout.all.findLastIndex((c) => c.from <= at);
+    return html`<div class="plots">${Object.keys(charts).map((name) => this.renderChart(name, layout, selected))}</div>`;
+  }
+}

@@ -1,0 +1,67 @@
+// The top of the page: the health of the installation.
+
+import { html } from "./preact-htm.js";
+import { pluralize } from "./format.js";
+import { hashLink } from "./links.js";
+import { isAwake } from "./status.js";
+
+const disconnected = "Disconnected from the edge.";
+
+// summarizeHealth returns the page's status line: the most severe health issue as worst, and the rest as others.
+export function summarizeHealth({ live, system, functions, issues, lost }) {
+  if (!live && !system) {
+    const detail = "The edge is down, or you are not an operator. Open this page through localhost or an IP address.";
+    return lost ? { tone: "bad", text: disconnected, detail } : { tone: "idle", text: "Connecting…", detail: "" };
+  }
+  if (!live) return { tone: "bad", text: disconnected, detail: "The data below is out of date. Reconnecting…" };
+  const [worst, ...others] = issues;
+  if (worst) return { tone: worst.Tone, text: worst.Text, worst, others };
+  if (!system.Asked) return { tone: "idle", text: "Checking the queue…", detail: "" }; // it may report issues
+  if (functions.size === 0) {
+    const detail = "Run `slimfaas up` in an application's directory, " +
+      'or set `SlimFaas/Function: "true"` as a Docker label or a Kubernetes annotation.';
+    return { tone: "good", text: "No functions yet.", detail };
+  }
+  const all = [...functions.values()];
+  const awake = all.filter(isAwake).length;
+  const detail = `${pluralize(awake, "function")} awake, ${all.length - awake} asleep.`;
+  const warned = all.filter((f) => f.Warning).length;
+  if (warned === 0) return { tone: "good", text: "No problems detected.", detail };
+  return { tone: "warn", text: `${pluralize(warned, "function has", "functions have")} a configuration warning.`, detail };
+}
+
+// renderBackticks renders text between backticks as code.
+export const renderBackticks = (text) =>
+  text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
+
+// renderAdvice renders a health issue's cause and remedy, with a link to its function or job. A function's cause is
+// cut to a few lines, because its details show all of it.
+function renderAdvice({ Why, Do, Function: f, Job: job }) {
+  const to = f ? { tab: "", job: "", f, c: "", find: "", view: "" } : { tab: "jobs", job };
+  const reveal = () => document.querySelector(`section[aria-label="${CSS.escape(f)}"]`)?.closest("tbody").scrollIntoView();
+  const link = (f || job) && html`<a href=${hashLink(to)} onClick=${reveal}>Show ${f || job}</a>`;
+  return html`
+    <span class=${f ? "cause" : ""}>${renderBackticks(Why)}</span>
+    <span class="remedy">${renderBackticks(Do)} ${link}</span>
+  `;
+}
+
+// Header shows the most severe issue in full. The others share one line, so that the list stays on the first screen.
+export function Header({ tone, text, detail, worst, others = [] }) {
+  return html`
+    <header class=${tone}>
+      <div role="status"><h1><i></i>${text}</h1></div>
+      <p>${worst ? renderAdvice(worst) : renderBackticks(detail)}</p>
+      ${others.length > 0 && html`
+        <details class="others">
+          <summary>
+            <strong>${pluralize(others.length, "more problem")}</strong> <span>${others.map((o) => o.Text).join(" ")}</span>
+          </summary>
+          ${others.map((issue) => html`
+            <p key=${`${issue.Kind} ${issue.Function} ${issue.Job}`} data-tone=${issue.Tone}>
+              <strong class="problem">${issue.Text}</strong> ${renderAdvice(issue)}
+            </p>`)}
+        </details>`}
+    </header>
+  `;
+}

@@ -1,0 +1,26 @@
+// Builds links to views of the dashboard and to functions.
+
+// The view's state is kept in the URL fragment, so that it can be bookmarked and shared.
+export const hashParams = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+
+// hashLink returns the link to the current view with some parameters changed.
+export function hashLink(change) {
+  const all = new URLSearchParams(Object.entries({ ...hashParams(), ...change }).filter(([, value]) => value));
+  return `#${all}`;
+}
+
+// go changes the current view without adding an entry to the browser's history.
+export function go(change) {
+  history.replaceState(null, "", hashLink(change));
+  dispatchEvent(new Event("hashchange"));
+}
+
+// addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
+// own port must not be used, because a function's scripts would have operator permissions there.
+export function addressOf({ Name, Host }, { Port, TLS }) {
+  const scheme = TLS ? "https" : "http";
+  const isLocal = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
+  const hostIsReachable = Host?.endsWith(".localhost") ? isLocal && Port : Host;
+  if (hostIsReachable) return `${scheme}://${Host}${Port ? `:${Port}` : ""}/`;
+  return Port ? `${scheme}://${location.hostname}:${Port}/function/${Name}/` : "";
+}

@@ -1,0 +1,35 @@
+// Describes the state of a function, given its row in the edge's event stream.
+
+import { formatDuration, pluralize } from "./format.js";
+
+// States that need attention sort first.
+const stateOrder = ["Broken", "Crashing", "Starting", "Draining", "Ready", "Asleep"];
+
+export const needsAttention = (f) => Boolean(f.Trouble || f.Warning);
+export const rank = (f) => (f.Trouble ? -20 : f.Warning ? -10 : 0) + stateOrder.indexOf(f.State);
+export const isAwake = (f) => f.State !== "Asleep" && f.State !== "Broken";
+export const stateOf = (f) => (f.Paused && f.State === "Asleep" ? "Paused" : f.State);
+
+// describeNext describes what the function will do if it gets no more calls.
+export function describeNext(f, now) {
+  if (f.SleepsAt) return `sleeps in ${formatDuration(now, f.SleepsAt)}`;
+  return f.Takes ? `usually starts in ${formatDuration(0, Math.max(1000, f.Takes))}` : "";
+}
+
+// issueOf returns a function's most severe issue. Functions with the same kind of issue share one entry.
+export const issueOf = (f, issues) =>
+  issues.find((issue) => issue.Kind === f.Trouble && (issue.Function ?? f.Name) === f.Name);
+
+// alertsOf returns a row's alerts: the most severe issue without the function's name, the dead letters, and the
+// first warning about its annotations.
+export function alertsOf({ Name, Trouble, TroubleText: text = "", Dead, Warning }) {
+  const worst = (text.startsWith(`${Name} `) ? text.slice(Name.length + 1) : text).replace(/^(is|has) |\.$/g, "");
+  return [Trouble !== "dead-letters" && worst, Dead > 0 && pluralize(Dead, "dead letter"), Warning].filter(Boolean);
+}
+
+// describeReason returns the reason for a function's state, without what the row already shows.
+export function describeReason(f) {
+  if (f.Streams > 0 && f.State === "Ready") return `kept awake by ${pluralize(f.Streams, "open stream")}`;
+  if (f.Idle) return f.SleepsAt ? "" : f.Calls ? "serving requests" : "recently active";
+  return f.Why;
+}

@@ -1,0 +1,193 @@
+// The list of functions.
+
+import { Component, html } from "./preact-htm.js";
+import { formatCount, formatDuration } from "./format.js";
+import { addressOf, go, hashLink } from "./links.js";
+import { alertsOf, describeNext, describeReason, isAwake, issueOf, needsAttention, rank, stateOf } from "./status.js";
+
+const views = {
+  all: ["All", () => true],
+  attention: ["Needs attention", needsAttention],
+  awake: ["Awake", isAwake],
+  asleep: ["Asleep", (f) => f.State === "Asleep"],
+};
+
+// The numeric columns: title, tooltip and value.
+export const numericColumns = {
+  replicas: ["Replicas", "Ready replicas, out of the desired number", (f) => f.Running],
+  flight: ["In flight", "Calls in progress or waiting for a replica", (f) => (f.InFlight ?? 0) + (f.Parked ?? 0)],
+  calls: ["Calls/s", "Completed calls per second", (f) => f.Calls ?? 0],
+  errors: ["Errors/s", "5xx responses and aborted calls per second", (f) => f.Errors ?? 0],
+  queued: ["Queued", "Async calls waiting in the queue", (f) => f.Queued ?? 0],
+};
+
+const columnCount = 9;
+export const pageSize = 25; // rows rendered at first, and added each time the end scrolls into view
+const renderMargin = "900px"; // how far outside the viewport rows are rendered
+
+// afterPaint calls then once the browser has painted the last render, or after a second in a hidden tab.
+export function afterPaint(then) {
+  const once = () => {
+    then?.();
+    then = null;
+  };
+  requestAnimationFrame(() => requestAnimationFrame(() => setTimeout(once)));
+  setTimeout(once, 1000);
+}
+
+export function filterAndSort(functions, { view, find = "", sort = "" }) {
+  const [, inView] = views[view] ?? views.all;
+  const terms = find.toLowerCase().split(/\s+/).filter(Boolean);
+  const matches = ({ Name, State, Why, TroubleText = "", Warning = "" }) => {
+    const text = `${Name} ${State} ${Why} ${TroubleText} ${Warning}`.toLowerCase();
+    return terms.every((word) => text.includes(word));
+  };
+  const rows = [...functions.values()].filter((f) => inView(f) && (terms.length === 0 || matches(f)));
+  const byName = (a, b) => (a.Name < b.Name ? -1 : 1);
+  const value = numericColumns[sort]?.[2];
+  if (value) return rows.sort((a, b) => value(b) - value(a) || byName(a, b));
+  return rows.sort(sort === "name" ? byName : (a, b) => rank(a) - rank(b) || byName(a, b));
+}
+
+class Row extends Component {
+  shouldComponentUpdate(props) {
+    const keys = ["f", "next", "oldest", "address", "detail", "call", "range", "issue"];
+    return keys.some((key) => props[key] !== this.props[key]);
+  }
+
+  render({ f, next, oldest, address, detail, issue, ...detailProps }) {
+    const alerts = alertsOf(f);
+    const reason = [describeReason(f), next].filter(Boolean).join(", ");
+    const replicas = f.Running === f.Wanted ? f.Running || "" : `${f.Running}/${f.Wanted}`;
+    const cell = (name) => {
+      const n = numericColumns[name][2](f);
+      return html`<td class=${`figure ${name}`}>${n ? formatCount(n) : ""}</td>`;
+    };
+    return html`
+      <tr class=${f.State.toLowerCase()} data-tone=${issue?.Tone}>
+        <th scope="row">
+          <a href=${hashLink({ f: detail ? "" : f.Name, c: "" })} data-name=${f.Name}
+            aria-expanded=${String(Boolean(detail))}>${f.Name}</a>
+        </th>
+        <td class="state"><i></i>${stateOf(f)}</td>
+        <td class="why" title=${[...alerts, reason].join("\n")}>${alerts.map((text) => html`<b>${text}</b> `)}${reason}</td>
+        <td class="figure replicas">${replicas}</td>
+        ${cell("flight")}${cell("calls")}${cell("errors")}
+        <td class="figure queued">
+          ${oldest && html`<small title="Age of the oldest queued call">${oldest}</small> `}
+          ${f.Queued ? formatCount(f.Queued) : ""}
+        </td>
+        <td class="url">
+          ${address && html`
+            <a href=${address} title=${address} aria-label=${`Open ${f.Name}`} target="_blank" rel="noopener noreferrer">Open</a>`}
+        </td>
+      </tr>
+      ${detail && html`
+        <tr class="detail" data-tone=${issue?.Tone}>
+          <td colspan=${columnCount}><${detail} f=${f} issue=${issue} address=${address} ...${detailProps} /></td>
+        </tr>`}
+    `;
+  }
+}
+
+// slices splits the rows into slices of up to pageSize. The expanded function gets its own slice, so that it keeps
+// its state when rows are reordered. It is included even if it lies beyond limit.
+function slices(rows, limit, open) {
+  const all = [];
+  for (let i = 0; i < Math.min(limit, rows.length); i += pageSize) all.push([i, rows.slice(i, i + pageSize)]);
+  const at = rows.findIndex((f) => f.Name === open);
+  if (at < 0) return all;
+  const [key, around] = all[Math.floor(at / pageSize)] ?? [limit, []];
+  const parts = [[key, around.slice(0, at % pageSize)], ["open", [rows[at]]], ["after", around.slice((at % pageSize) + 1)]];
+  all.splice(Math.floor(at / pageSize), 1, ...parts.filter(([, part]) => part.length > 0));
+  return all;
+}
+
+// Slice is a part of the table. Far from the viewport it renders only a placeholder, to keep layout cheap.
+class Slice extends Component {
+  state = { near: true, height: 0 };
+
+  componentDidMount() {
+    this.observer = new IntersectionObserver((seen) => {
+      const { isIntersecting: near, boundingClientRect: box } = seen.at(-1);
+      if (near !== this.state.near) this.setState({ near, height: box.height });
+    }, { rootMargin: renderMargin });
+    this.observer.observe(this.base);
+  }
+
+  componentWillUnmount() {
+    this.observer.disconnect();
+  }
+
+  render({ rows, row, open }, { near, height }) {
+    if (near || rows.some((f) => f.Name === open)) return html`<tbody>${rows.map(row)}</tbody>`;
+    return html`<tbody aria-hidden="true"><tr style=${{ height: `${height}px` }}><td colspan=${columnCount}></td></tr></tbody>`;
+  }
+}
+
+// LoadMore requests more rows when the end of the table scrolls into view.
+class LoadMore extends Component {
+  componentDidMount() {
+    this.observer = new IntersectionObserver((seen) => seen.some((s) => s.isIntersecting) && this.props.more(), { rootMargin: renderMargin });
+    afterPaint(() => this.base && this.observer.observe(this.base));
+  }
+
+  componentDidUpdate() { // it may still be in view
+    this.observer.unobserve(this.base);
+    this.observer.observe(this.base);
+  }
+
+  componentWillUnmount() {
+    this.observer.disconnect();
+  }
+
+  render({ left }) {
+    return html`<p class="more">${left} more</p>`;
+  }
+}
+
+// Filters selects the functions to list, by state and by text.
+export function Filters({ all, view, find }) {
+  return html`
+    <nav class="filters" aria-label="Filters">
+      ${Object.entries(views).map(([name, [text, inView]]) => html`
+        <a href=${hashLink({ view: name === "all" ? "" : name })} aria-current=${(view || "all") === name ? "page" : null}>
+          ${text} <span>${all.filter(inView).length}</span>
+        </a>`)}
+      <input type="search" placeholder="Search (/)" aria-label="Search functions" value=${find}
+        onInput=${(event) => go({ find: event.target.value })} />
+    </nav>
+  `;
+}
+
+// Table lists the first limit rows. The function named open is expanded with the component detail.
+export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, issues }) {
+  const title = (name, text, about) => {
+    const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
+    return html`
+      <th scope="col" class=${name in numericColumns ? `figure ${name}` : name} aria-sort=${order}>
+        <a href=${hashLink({ sort: sort === name ? "" : name })} title=${about}>${text}</a>
+      </th>
+    `;
+  };
+  const row = (f) => html`
+    <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)} oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
+      address=${addressOf(f, system)} issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
+      detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
+  `;
+  return html`
+    <table class="functions">
+      <thead>
+        <tr>
+          ${title("name", "Function", "Sort by name")}
+          <th scope="col" class="state"><a href=${hashLink({ sort: "" })} title="Sort by state, problems first">State</a></th>
+          <th scope="col" class="why">Reason</th>
+          ${Object.entries(numericColumns).map(([name, [text, about]]) => title(name, text, about))}
+          <th scope="col" class="url">URL</th>
+        </tr>
+      </thead>
+      ${slices(rows, limit, open).map(([key, part]) => html`<${Slice} key=${key} rows=${part} open=${open} row=${row} />`)}
+    </table>
+    ${rows.length > limit && html`<${LoadMore} left=${rows.length - limit} more=${more} />`}
+  `;
+}
