@@ -59,7 +59,7 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 }
 
-// saveForReview writes a screenshot of the whole page to the directory SLIMFAAS_SCREENSHOTS, if that is set.
+// saveForReview writes a screenshot of the window to the directory SLIMFAAS_SCREENSHOTS, if that is set.
 func (ta tab) saveForReview(name string) {
 	ta.t.Helper()
 	dir := os.Getenv("SLIMFAAS_SCREENSHOTS")
@@ -67,7 +67,7 @@ func (ta tab) saveForReview(name string) {
 		return
 	}
 	path := filepath.Join(dir, strings.ReplaceAll(name, " ", "-")+".png")
-	if err := os.WriteFile(path, takeScreenshot(ta, "body"), 0o600); err != nil {
+	if err := os.WriteFile(path, takeScreenshot(ta, ""), 0o600); err != nil {
 		ta.t.Fatal(err)
 	}
 }

@@ -18,8 +18,13 @@ const sparklineMinutes = 3; // the time span of the sparkline
 function Sparkline({ history, now }) {
   const peak = Math.max(1, ...history.map(([, n]) => n));
   const length = Math.max(3000, now - history[0]?.[0]); // use the full width from the start
-  const points = history.map(([at, n]) => `${(100 - ((now - at) / length) * 100).toFixed(2)},${(29 - (n / peak) * 27).toFixed(2)}`);
-  return html`<svg class="line" viewBox="0 0 100 30" preserveAspectRatio="none" aria-hidden="true"><polyline points=${points.join(" ")} /></svg>`;
+  const points = history.map(([at, n]) =>
+    `${(100 - ((now - at) / length) * 100).toFixed(2)},${(29 - (n / peak) * 27).toFixed(2)}`);
+  return html`
+    <svg class="line" viewBox="0 0 100 30" preserveAspectRatio="none" aria-hidden="true">
+      <polyline points=${points.join(" ")} />
+    </svg>
+  `;
 }
 
 // Totals shows the current load of all functions.
@@ -123,7 +128,8 @@ class Page extends Component {
         open=${open} detail=${parts.FunctionDetails} call=${call} range=${range} now=${now}
         system=${seen.system} issues=${seen.issues} />
       ${rows.length === 0 && all.length > 0 && html`<p class="more">No functions match the filter.</p>`}
-      ${all.length > 0 && rows.length <= limit && html`<div class="metrics card"><${parts.Metrics} range=${range} /></div>`}
+      ${all.length > 0 && rows.length <= limit && html`
+        <div class="metrics card"><${parts.Metrics} range=${range} /></div>`}
     `;
   }
 
@@ -134,7 +140,8 @@ class Page extends Component {
       <nav class="tabs" aria-label="Sections">
         <strong>SlimFaas</strong>
         ${Object.entries(tabs).map(([name, text]) => html`
-          <a href=${hashLink({ tab: name, job: "", jobs: "" })} aria-current=${name === tab ? "page" : null}>${text}</a>`)}
+          <a href=${hashLink({ tab: name, job: "", jobs: "" })}
+            aria-current=${name === tab ? "page" : null}>${text}</a>`)}
       </nav>
       <${Header} ...${summarizeHealth(seen)} />
       ${seen.system && html`
@@ -163,7 +170,8 @@ function renderPage() {
 }
 
 function handleMessage(message) {
-  if (moduleLoadFailed && message.live && mayReload()) location.reload(); // browsers do not retry a failed module import
+  // Browsers do not retry a failed module import.
+  if (moduleLoadFailed && message.live && mayReload()) location.reload();
   merge(seen, message);
   if (message.live === false) seen.lost = true;
   const now = Date.now() + seen.ahead;
@@ -217,7 +225,8 @@ function followInSharedWorker() {
   const policy = globalThis.trustedTypes?.createPolicy("slimfaas", script) ?? script;
   const worker = new SharedWorker(policy.createScriptURL(""), { type: "module", name: "slimfaas" });
   worker.onerror = followInThisTab;
-  const connectTimer = setTimeout(() => handleMessage({ live: false }), streamTimeoutMs); // the edge may stop before the worker connects
+  // The edge may stop before the worker connects.
+  const connectTimer = setTimeout(() => handleMessage({ live: false }), streamTimeoutMs);
   worker.port.onmessage = ({ data }) => {
     clearTimeout(connectTimer);
     handleMessage(data);

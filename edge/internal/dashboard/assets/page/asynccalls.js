@@ -83,7 +83,8 @@ export class AsyncCalls extends Component {
     const [, state, none] = lists[chosen];
     const stamp = `${f.Queued} ${f.InFlight} ${f.Dead}`;
     const line = (c) => html`
-      <a href=${hashLink({ c: c.Id })} aria-current=${c.Id === call ? "true" : null}>${formatTime(c.FinishedAt ?? c.EnqueuedAt)}</a>
+      <a href=${hashLink({ c: c.Id })}
+        aria-current=${c.Id === call ? "true" : null}>${formatTime(c.FinishedAt ?? c.EnqueuedAt)}</a>
       <span>${c.Method && html`<code>${c.Method} ${c.Path}</code> `}${describeProgress(c)}</span>
     `;
     return html`
@@ -92,13 +93,16 @@ export class AsyncCalls extends Component {
         ${this.renderBulkActions(f)}
         <p class="actions choice">
           ${Object.entries(lists).map(([name, [title]]) => html`
-            <button aria-pressed=${String(name === chosen)} onClick=${() => this.setState({ list: name })}>${title}</button>`)}
+            <button aria-pressed=${String(name === chosen)}
+              onClick=${() => this.setState({ list: name })}>${title}</button>`)}
         </p>
         ${chosen === "attempts"
           ? html`<${Attempts} attempts=${attempts} />`
-          : html`<${Paged} path=${`async-calls?function=${f.Name}&state=${state}&`} stamp=${stamp} line=${line} none=${none} />`}
+          : html`<${Paged} path=${`async-calls?function=${f.Name}&state=${state}&`}
+            stamp=${stamp} line=${line} none=${none} />`}
         ${call && html`<${Call} key=${call} id=${call} stamp=${stamp} close=${hashLink({ c: "" })} />`}
-        ${confirmation && html`<${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
+        ${confirmation && html`
+          <${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
       </div>
     `;
   }

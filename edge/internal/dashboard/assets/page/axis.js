@@ -16,7 +16,8 @@ export function ticks(from, to) {
   const all = [];
   for (let local = Math.ceil((from - offset) / interval) * interval; local + offset < to; local += interval) {
     const at = local + offset;
-    all.push({ position: (at - from) / (to - from), label: local % day === 0 ? formatDay(at + 120 * minute) : formatClock(at) });
+    const label = local % day === 0 ? formatDay(at + 120 * minute) : formatClock(at); // allows for summer time
+    all.push({ position: (at - from) / (to - from), label });
   }
   return all.filter(({ position }) => position > margin && position < 1 - margin);
 }
@@ -24,5 +25,6 @@ export function ticks(from, to) {
 // formatPeriod formats the time that a column of the given width covers.
 export function formatPeriod({ from, to }, width) {
   const withSeconds = width < minute;
-  return `${width > minute ? `${formatDay(from)} ` : ""}${formatClock(from, withSeconds)} – ${formatClock(to, withSeconds)}`;
+  const period = `${formatClock(from, withSeconds)} – ${formatClock(to, withSeconds)}`;
+  return width > minute ? `${formatDay(from)} ${period}` : period;
 }

@@ -26,13 +26,16 @@ export class BulkActions extends Component {
     const failed = functions.filter((f) => f.Dead > 0);
     if (failed.length < 2 && !note) return null;
     const what = `${pluralize(failed.reduce((n, f) => n + f.Dead, 0), "dead letter")} in ${failed.length} functions`;
-    const act = (text, yes, ...how) => this.setState({ confirmation: { text, yes, do: () => this.applyToEach(failed, ...how) } });
+    const ask = (text, yes, ...how) =>
+      this.setState({ confirmation: { text, yes, do: () => this.applyToEach(failed, ...how) } });
+    const redrive = () => ask(`Redrive ${what}?`, "Redrive", "POST", "/redrive", "Redriven", "redriven");
+    const purge = () => ask(`Delete ${what}? This cannot be undone.`, "Delete", "DELETE", "", "Purged", "deleted");
     return html`
       <p class="actions">
         ${failed.length > 1 && html`
           <strong>${what}.</strong>
-          <button onClick=${() => act(`Redrive ${what}?`, "Redrive", "POST", "/redrive", "Redriven", "redriven")}>Redrive these…</button>
-          <button onClick=${() => act(`Delete ${what}? This cannot be undone.`, "Delete", "DELETE", "", "Purged", "deleted")}>Delete these…</button>`}
+          <button onClick=${redrive}>Redrive these…</button>
+          <button onClick=${purge}>Delete these…</button>`}
         <output role="status">${note}</output>
       </p>
       ${confirmation && html`<${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}

@@ -3,26 +3,41 @@ import { request, throttle } from "./api.js";
 import { formatLatency, formatSize, formatTime } from "./format.js";
 
 // describeOutcome returns the result of one attempt to deliver an async call or an event.
-export const describeOutcome = (attempt) => (attempt.Status ? `status ${attempt.Status}` : attempt.Error || "no response");
+export const describeOutcome = (attempt) =>
+  (attempt.Status ? `status ${attempt.Status}` : attempt.Error || "no response");
 
 export const hasFailed = (attempt) => Boolean(attempt.Error) || !attempt.Status || attempt.Status >= 400;
 
 // formatMessage renders a stored request or response as text.
-const formatMessage = (m) => [m.Line, ...m.Headers, "", m.Body, m.Omitted && `(${m.Omitted})`].filter((line) => line !== undefined).join("\n").trim();
+function formatMessage(m) {
+  const lines = [m.Line, ...m.Headers, "", m.Body, m.Omitted && `(${m.Omitted})`];
+  return lines.filter((line) => line !== undefined).join("\n").trim();
+}
+
+const Message = ({ title, message, missing }) => html`
+  <div>
+    <h3>${title}</h3>
+    ${message ? html`<pre tabindex="0">${formatMessage(message)}</pre>` : html`<p class="quiet">${missing}</p>`}
+  </div>
+`;
 
 // timeline returns the events in a call's history, each as [time, description, failed].
 function timeline(call) {
-  const all = [[call.EnqueuedAt, html`Accepted${call.Method && html`: <code>${call.Method} ${call.Path}</code>`}, ${formatSize(call.Size)}.`]];
+  const requestLine = call.Method && html`: <code>${call.Method} ${call.Path}</code>`;
+  const all = [[call.EnqueuedAt, html`Accepted${requestLine}, ${formatSize(call.Size)}.`]];
   for (const a of [...call.Attempts].reverse()) {
     const outcome = `${describeOutcome(a)} after ${formatLatency(a.DurationMs)}`;
     all.push([a.At, `Attempt ${a.Number} on ${a.Replica} via ${a.Edge}: ${outcome}.`, hasFailed(a)]);
   }
-  if (call.Tries > call.Attempts.length) all.push(["", `Only ${call.Attempts.length} of ${call.Tries} attempts are still recorded.`]);
+  if (call.Tries > call.Attempts.length) {
+    all.push(["", `Only ${call.Attempts.length} of ${call.Tries} attempts are still recorded.`]);
+  }
   const last = call.LastError || (call.LastStatus && `status ${call.LastStatus}`);
   if (call.State === "Waiting" && call.NextTryAt) all.push([call.NextTryAt, "Next attempt."]);
   else if (call.State === "Queued") all.push(["", "Waiting for a replica."]);
   else if (call.State === "Running") all.push([call.StartedAt, `Running${call.Replica && ` on ${call.Replica}`}.`]);
-  else all.push([call.FinishedAt, call.State === "Dead" ? `Failed permanently${last ? `: ${last}` : ""}.` : `${call.State}.`, call.State === "Dead"]);
+  else if (call.State === "Dead") all.push([call.FinishedAt, `Failed permanently${last ? `: ${last}` : ""}.`, true]);
+  else all.push([call.FinishedAt, `${call.State}.`]);
   return all;
 }
 
@@ -64,16 +79,26 @@ export class Call extends Component {
     const deadLettersPath = call && `dead-letters/${call.Function}`;
     return html`
       <article class="call" aria-label="Call details">
-        <p class="actions"><strong>Call ${id}</strong><a class="button" href=${close}>Close</a><output role="status">${note}</output></p>
+        <p class="actions">
+          <strong>Call ${id}</strong>
+          <a class="button" href=${close}>Close</a>
+          <output role="status">${note}</output>
+        </p>
         ${call && html`
-          <ol class="steps">${timeline(call).map(([at, text, bad]) => html`<li class=${bad ? "bad" : ""}><time>${at && formatTime(at)}</time><span>${text}</span></li>`)}</ol>
+          <ol class="steps">
+            ${timeline(call).map(([at, text, bad]) => html`
+              <li class=${bad ? "bad" : ""}><time>${at && formatTime(at)}</time><span>${text}</span></li>`)}
+          </ol>
           <p class="actions">
-            ${["Queued", "Waiting"].includes(call.State) && html`<button onClick=${() => this.act("DELETE", `async-calls/${id}`, "Call cancelled.")}>Cancel call</button>`}
-            ${call.State === "Dead" && html`<button onClick=${() => this.act("POST", `${deadLettersPath}/redrive?id=${id}`, "Call redriven.")}>Redrive</button>`}
+            ${["Queued", "Waiting"].includes(call.State) && html`
+              <button onClick=${() => this.act("DELETE", `async-calls/${id}`, "Call cancelled.")}>Cancel call</button>`}
+            ${call.State === "Dead" && html`
+              <button onClick=${() => this.act("POST", `${deadLettersPath}/redrive?id=${id}`, "Call redriven.")}>Redrive</button>`}
           </p>
           <div class="parts">
-            <div><h3>Request</h3>${call.Request ? html`<pre tabindex="0">${formatMessage(call.Request)}</pre>` : html`<p class="quiet">Requests are deleted when the call succeeds.</p>`}</div>
-            <div><h3>Response</h3>${call.Answer ? html`<pre tabindex="0">${formatMessage(call.Answer)}</pre>` : html`<p class="quiet">Not stored. To store responses, send the SlimFaas-Keep-Result header with the call.</p>`}</div>
+            <${Message} title="Request" message=${call.Request} missing="Requests are deleted when the call succeeds." />
+            <${Message} title="Response" message=${call.Answer}
+              missing="Not stored. To store responses, send the SlimFaas-Keep-Result header with the call." />
           </div>`}
       </article>
     `;

@@ -29,7 +29,9 @@ const charts = {
   },
   CallMs: durationChart("Latency", "Call", "Calls", "call"),
   WakeMs: durationChart("Cold starts", "Wake", "Wakes", "start"),
-  Replicas: { title: "Replicas", format: formatDecimal, isLevel: true, series: (c) => [["", c.Replicas]], note: () => "average" },
+  Replicas: {
+    title: "Replicas", format: formatDecimal, isLevel: true, series: (c) => [["", c.Replicas]], note: () => "average",
+  },
 };
 
 // drawSeries returns one path per series. The highest series is drawn first, so that it lies behind the others.
@@ -37,7 +39,8 @@ function drawSeries(values, top, gap) {
   const paths = { p95: "", p50: "", mean: "", "": "" };
   values.forEach((column, i) => {
     for (const [label, value] of column) {
-      if (value > 0) paths[label] += `M${i + gap} 100v-${Math.max(3, (100 * value) / top).toFixed(1)}h${1 - 2 * gap}V100z`;
+      const height = Math.max(3, (100 * value) / top).toFixed(1);
+      if (value > 0) paths[label] += `M${i + gap} 100v-${height}h${1 - 2 * gap}V100z`;
     }
   });
   return Object.entries(paths).map(([label, d]) => d && html`<path class=${label} d=${d} />`);
@@ -84,7 +87,8 @@ export class Charts extends Component {
         <p>
           <span class="title">${title} <small class="note">${note(shown)}</small></span>
           ${series(shown).map(([label, value]) => html`
-            <span class="value">${label && html`<small class=${label}>${label}</small> `}<strong>${format(value)}</strong></span> `)}
+            <span class="value">${label && html`<small class=${label}>${label}</small> `}
+              <strong>${format(value)}</strong></span> `)}
           ${series(shown).length === 0 && html`<strong>–</strong>`}
         </p>
         <p class="scale">
@@ -117,6 +121,7 @@ export class Charts extends Component {
   render({ history }, { at }) {
     const layout = columns(history);
     const selected = at === null ? -1 : layout.all.findLastIndex((c) => c.from <= at);
-    return html`<div class="plots">${Object.keys(charts).map((name) => this.renderChart(name, layout, selected))}</div>`;
+    const rendered = Object.keys(charts).map((name) => this.renderChart(name, layout, selected));
+    return html`<div class="plots">${rendered}</div>`;
   }
 }

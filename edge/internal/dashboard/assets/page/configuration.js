@@ -4,7 +4,8 @@ import { formatSeconds } from "./format.js";
 const code = (text) => text && html`<code>${text}</code>`;
 const visibility = (isPrivate) => (isPrivate ? "private" : "public");
 const join = (...parts) => parts.filter(Boolean).join(", ");
-const describeLimit = (total, perReplica) => join(total && `${total} in total`, perReplica && `${perReplica} per replica`);
+const describeLimit = (total, perReplica) =>
+  join(total && `${total} in total`, perReplica && `${perReplica} per replica`);
 
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
@@ -18,13 +19,16 @@ function listSettings(s, explanation) {
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
-    ["Stream idle timeout", s.StreamIdleTimeoutSeconds ? formatSeconds(s.StreamIdleTimeoutSeconds) : "none", "StreamIdleTimeout"],
+    ["Stream idle timeout", s.StreamIdleTimeoutSeconds ? formatSeconds(s.StreamIdleTimeoutSeconds) : "none",
+      "StreamIdleTimeout"],
     ["Dependencies", s.DependsOn?.join(", ") ?? "none", "DependsOn"],
     ["Replicas", join(`min ${s.ReplicasMin}`, `${s.ReplicasAtStart} on wake`, s.ReplicasMax && `max ${s.ReplicasMax}`),
       "ReplicasMin, SlimFaas/ReplicasAtStart, SlimFaas/Scale"],
     ["Scaled by", explanation?.ScaledBy],
-    ["Timeouts", `sync ${formatSeconds(s.SyncTimeoutSeconds)}, async ${formatSeconds(s.AsyncTimeoutSeconds)}`, "Configuration"],
-    ["Async retries", delays.length ? `after ${delays.map(formatSeconds).join(", ")}${retryStatuses}` : "none", "Configuration"],
+    ["Timeouts", `sync ${formatSeconds(s.SyncTimeoutSeconds)}, async ${formatSeconds(s.AsyncTimeoutSeconds)}`,
+      "Configuration"],
+    ["Async retries", delays.length ? `after ${delays.map(formatSeconds).join(", ")}${retryStatuses}` : "none",
+      "Configuration"],
     ["Async concurrency", describeLimit(s.AsyncConcurrency, s.AsyncConcurrencyPerReplica), "NumberParallelRequest"],
     ["Sync concurrency", describeLimit(s.SyncConcurrency, s.SyncConcurrencyPerReplica), "NumberParallelRequestSync"],
     ["Visibility", join(visibility(s.Private), ...pathRules, s.RequireKey && "API key required"), "DefaultVisibility"],

@@ -50,7 +50,9 @@ export class Controls extends Component {
     const pinned = override && (override.Replicas > 0 || override.ForMs > sleepSeconds * 1000);
     const field = (name) => Number(this.base.querySelector(`[name=${name}]`).value);
     const submit = () =>
-      pinned ? this.scale(override.Replicas, 1, "Automatic scaling resumed.") : this.scale(field("replicas"), field("time"), "");
+      pinned
+        ? this.scale(override.Replicas, 1, "Automatic scaling resumed.")
+        : this.scale(field("replicas"), field("time"), "");
     return html`
       <span class="actions">
         ${pinned
@@ -58,7 +60,8 @@ export class Controls extends Component {
             <span role="status">Manually scaled to ${pluralize(override.Replicas, "replica")}.</span>
             <span class="quiet">${formatDuration(0, override.ForMs)} left</span>`
           : html`
-            <label>Replicas <input name="replicas" type="number" min="0" defaultValue=${Math.max(1, f.Wanted)} /></label>
+            <label>Replicas <input name="replicas" type="number" min="0"
+              defaultValue=${Math.max(1, f.Wanted)} /></label>
             <label>for <select name="time">
               <option value="600">10m</option><option value="3600">1h</option><option value="28800">8h</option>
             </select></label>`}

@@ -34,7 +34,8 @@ function Usage({ usage, now }) {
             <li key=${`${Table} ${Namespace} ${Id}`}>
               <code>${Table}/${Id}</code>
               <span>
-                ${Namespace && `namespace ${Namespace}, `}${formatSize(Bytes)}, expires in ${formatDuration(now, Date.parse(EndsAt))}
+                ${Namespace && `namespace ${Namespace}, `}
+                ${formatSize(Bytes)}, expires in ${formatDuration(now, Date.parse(EndsAt))}
               </span>
             </li>`)}
         </ul>
@@ -119,7 +120,9 @@ export class Data extends Component {
           </td>
         </tr>
         ${isViewed && html`
-          <tr class="detail"><td colspan="4"><${Preview} path=${this.pathOf(id)} showType=${table === "files"} /></td></tr>`}
+          <tr class="detail">
+            <td colspan="4"><${Preview} path=${this.pathOf(id)} showType=${table === "files"} /></td>
+          </tr>`}
       </tbody>
     `;
   }
@@ -156,7 +159,8 @@ export class Data extends Component {
         <div class="actions toolbar">
           <span class="actions choice">
             ${Object.entries(tables).map(([name, [title]]) => html`
-              <button aria-pressed=${String(name === table)} onClick=${() => this.browse({ table: name })}>${title}</button>`)}
+              <button aria-pressed=${String(name === table)}
+                onClick=${() => this.browse({ table: name })}>${title}</button>`)}
           </span>
           <input type="search" name="prefix" placeholder="ID prefix" aria-label="ID prefix"
             onInput=${(event) => this.browse({ prefix: event.target.value.trim() })} />
@@ -164,7 +168,8 @@ export class Data extends Component {
             onChange=${(event) => this.browse({ namespace: event.target.value.trim() })} />
         </div>
         ${this.renderList(state)}
-        ${confirmation && html`<${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
+        ${confirmation && html`
+          <${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
       </div>
     `;
   }

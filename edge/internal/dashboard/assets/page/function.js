@@ -72,7 +72,9 @@ function Events({ Hears: subscriptions, Events: deliveries }) {
         ${deliveries.slice(0, maxEvents).map((e) => html`
           <li class=${e.Error ? "bad" : ""}>
             <time>${formatTime(e.At)}</time>
-            <span><code>${e.Event}</code> ${e.Replica ? `sent to ${e.Replica}` : "not delivered"}: ${describeOutcome(e)}</span>
+            <span>
+              <code>${e.Event}</code> ${e.Replica ? `sent to ${e.Replica}` : "not delivered"}: ${describeOutcome(e)}
+            </span>
           </li>`)}
       </ul>
     </div>
@@ -87,7 +89,7 @@ export class FunctionDetails extends Component {
   componentDidMount() {
     this.refresh();
     const { top } = this.base.getBoundingClientRect();
-    if (top < 0 || top > innerHeight - minVisiblePx) this.base.closest("tbody").scrollIntoView(); // it may open far below
+    if (top < 0 || top > innerHeight - minVisiblePx) this.base.closest("tbody").scrollIntoView();
   }
 
   componentWillUnmount() {

@@ -27,7 +27,8 @@ export function summarizeHealth({ live, system, functions, issues, lost }) {
   const detail = `${pluralize(awake, "function")} awake, ${all.length - awake} asleep.`;
   const warned = all.filter((f) => f.Warning).length;
   if (warned === 0) return { tone: "good", text: "No problems detected.", detail };
-  return { tone: "warn", text: `${pluralize(warned, "function has", "functions have")} a configuration warning.`, detail };
+  const text = `${pluralize(warned, "function has", "functions have")} a configuration warning.`;
+  return { tone: "warn", text, detail };
 }
 
 // renderBackticks renders text between backticks as code.
@@ -38,7 +39,8 @@ export const renderBackticks = (text) =>
 // cut to a few lines, because its details show all of it.
 function renderAdvice({ Why, Do, Function: f, Job: job }) {
   const to = f ? { tab: "", job: "", f, c: "", find: "", view: "" } : { tab: "jobs", job };
-  const reveal = () => document.querySelector(`section[aria-label="${CSS.escape(f)}"]`)?.closest("tbody").scrollIntoView();
+  const reveal = () =>
+    document.querySelector(`section[aria-label="${CSS.escape(f)}"]`)?.closest("tbody").scrollIntoView();
   const link = (f || job) && html`<a href=${hashLink(to)} onClick=${reveal}>Show ${f || job}</a>`;
   return html`
     <span class=${f ? "cause" : ""}>${renderBackticks(Why)}</span>
@@ -55,7 +57,8 @@ export function Header({ tone, text, detail, worst, others = [] }) {
       ${others.length > 0 && html`
         <details class="others">
           <summary>
-            <strong>${pluralize(others.length, "more problem")}</strong> <span>${others.map((o) => o.Text).join(" ")}</span>
+            <strong>${pluralize(others.length, "more problem")}</strong>${" "}
+            <span>${others.map((issue) => issue.Text).join(" ")}</span>
           </summary>
           ${others.map((issue) => html`
             <p key=${`${issue.Kind} ${issue.Function} ${issue.Job}`} data-tone=${issue.Tone}>

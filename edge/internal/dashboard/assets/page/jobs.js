@@ -7,6 +7,8 @@ import { Output } from "./output.js";
 const pollIntervalMs = 2000;
 const pageSize = 20; // runs shown at first, and added by each click on "more"
 
+const describeNextRun = (unixTime) => (unixTime ? `next run at ${formatTime(unixTime * 1000)}` : "no upcoming run");
+
 // Jobs lists the jobs, their runs and their schedules.
 export class Jobs extends Component {
   state = { jobs: null, runs: null, shown: pageSize, note: "", done: "" };
@@ -29,8 +31,9 @@ export class Jobs extends Component {
   async load() {
     const { job } = this.props;
     try {
-      const [jobs, runs] = await Promise.all([request("GET", "jobs/status"), job ? request("GET", `job/${job}`) : null]);
-      if (job === this.props.job) this.setState({ jobs, runs, note: jobs.length ? "" : "No jobs are defined." });
+      const [jobs, runs] = await Promise.all([request("GET", "jobs/status"), job && request("GET", `job/${job}`)]);
+      if (job !== this.props.job) return;
+      this.setState({ jobs, runs: runs || null, note: jobs.length ? "" : "No jobs are defined." });
     } catch (error) {
       this.setState({ note: error.message });
     }
@@ -77,7 +80,7 @@ export class Jobs extends Component {
             ${job.Schedules.map((s) => html`
               <li key=${s.Id} class=${s.Problem ? "bad" : ""}>
                 <code>${s.Schedule}</code>
-                <span>${s.TimeZone ?? ""} ${s.Problem || (s.NextExecutionTimestamp ? `next run at ${formatTime(s.NextExecutionTimestamp * 1000)}` : "no upcoming run")}</span>
+                <span>${s.TimeZone ?? ""} ${s.Problem || describeNextRun(s.NextExecutionTimestamp)}</span>
               </li>`)}
           </ul>
         </div>
@@ -88,12 +91,20 @@ export class Jobs extends Component {
             ${runs?.slice(0, shown).map((r) => html`
               <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
                 <time>${formatTime(ticksToUnixMs(r.StartTimestamp || r.InQueueTimestamp))}</time>
-                <span>${r.Status}${r.Status === "Queued" ? ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}` : ""}</span>
-                ${["Queued", "Running", "Starting"].includes(r.Status) && html`<button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "Job run cancelled.")}>Cancel run</button>`}
+                <span>
+                  ${r.Status}${r.Status === "Queued" && ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}`}
+                </span>
+                ${["Queued", "Running", "Starting"].includes(r.Status) && html`
+                  <button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "Job run cancelled.")}>
+                    Cancel run
+                  </button>`}
                 <${Output} stamp=${r.Status} read=${() => this.output(r.Id)} />
               </li>`)}
           </ul>
-          ${runs?.length > shown && html`<p><button onClick=${() => this.setState({ shown: shown + pageSize })}>Show ${runs.length - shown} more</button></p>`}
+          ${runs?.length > shown && html`
+            <button onClick=${() => this.setState({ shown: shown + pageSize })}>
+              Show ${runs.length - shown} more
+            </button>`}
         </div>
       </div>
     `;

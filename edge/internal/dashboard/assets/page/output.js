@@ -20,7 +20,8 @@ export class Output extends Component {
 
   render({ title = "Output" }, { text }) {
     return html`
-      <button aria-expanded=${String(text !== null)} onClick=${() => (text === null ? this.read() : this.setState({ text: null }))}>${title}</button>
+      <button aria-expanded=${String(text !== null)}
+        onClick=${() => (text === null ? this.read() : this.setState({ text: null }))}>${title}</button>
       ${text !== null && html`<pre tabindex="0" ref=${(pre) => { this.pre = pre; }}>${escapeBidi(text)}</pre>`}
     `;
   }

@@ -21,10 +21,11 @@ export const issueOf = (f, issues) =>
   issues.find((issue) => issue.Kind === f.Trouble && (issue.Function ?? f.Name) === f.Name);
 
 // alertsOf returns a row's alerts: the most severe issue without the function's name, the dead letters, and the
-// first warning about its annotations.
-export function alertsOf({ Name, Trouble, TroubleText: text = "", Dead, Warning }) {
+// first warning about its annotations. It omits an issue that only repeats the state.
+export function alertsOf({ Name, State, Trouble, TroubleText: text = "", Dead, Warning }) {
   const worst = (text.startsWith(`${Name} `) ? text.slice(Name.length + 1) : text).replace(/^(is|has) |\.$/g, "");
-  return [Trouble !== "dead-letters" && worst, Dead > 0 && pluralize(Dead, "dead letter"), Warning].filter(Boolean);
+  const isRedundant = Trouble === "dead-letters" || worst === State.toLowerCase();
+  return [!isRedundant && worst, Dead > 0 && pluralize(Dead, "dead letter"), Warning].filter(Boolean);
 }
 
 // describeReason returns the reason for a function's state, without what the row already shows.

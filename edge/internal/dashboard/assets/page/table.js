@@ -70,7 +70,8 @@ class Row extends Component {
             aria-expanded=${String(Boolean(detail))}>${f.Name}</a>
         </th>
         <td class="state"><i></i>${stateOf(f)}</td>
-        <td class="why" title=${[...alerts, reason].join("\n")}>${alerts.map((text) => html`<b>${text}</b> `)}${reason}</td>
+        <td class="why" title=${[...alerts, reason].join("\n")}>
+          ${alerts.map((text) => html`<b>${text}</b> `)}${reason}</td>
         <td class="figure replicas">${replicas}</td>
         ${cell("flight")}${cell("calls")}${cell("errors")}
         <td class="figure queued">
@@ -79,7 +80,8 @@ class Row extends Component {
         </td>
         <td class="url">
           ${address && html`
-            <a href=${address} title=${address} aria-label=${`Open ${f.Name}`} target="_blank" rel="noopener noreferrer">Open</a>`}
+            <a href=${address} title=${address} aria-label=${`Open ${f.Name}`}
+              target="_blank" rel="noopener noreferrer">Open</a>`}
         </td>
       </tr>
       ${detail && html`
@@ -98,7 +100,8 @@ function slices(rows, limit, open) {
   const at = rows.findIndex((f) => f.Name === open);
   if (at < 0) return all;
   const [key, around] = all[Math.floor(at / pageSize)] ?? [limit, []];
-  const parts = [[key, around.slice(0, at % pageSize)], ["open", [rows[at]]], ["after", around.slice((at % pageSize) + 1)]];
+  const [before, after] = [around.slice(0, at % pageSize), around.slice((at % pageSize) + 1)];
+  const parts = [[key, before], ["open", [rows[at]]], ["after", after]];
   all.splice(Math.floor(at / pageSize), 1, ...parts.filter(([, part]) => part.length > 0));
   return all;
 }
@@ -121,14 +124,17 @@ class Slice extends Component {
 
   render({ rows, row, open }, { near, height }) {
     if (near || rows.some((f) => f.Name === open)) return html`<tbody>${rows.map(row)}</tbody>`;
-    return html`<tbody aria-hidden="true"><tr style=${{ height: `${height}px` }}><td colspan=${columnCount}></td></tr></tbody>`;
+    return html`
+      <tbody aria-hidden="true"><tr style=${{ height: `${height}px` }}><td colspan=${columnCount}></td></tr></tbody>
+    `;
   }
 }
 
 // LoadMore requests more rows when the end of the table scrolls into view.
 class LoadMore extends Component {
   componentDidMount() {
-    this.observer = new IntersectionObserver((seen) => seen.some((s) => s.isIntersecting) && this.props.more(), { rootMargin: renderMargin });
+    const loadIfVisible = (entries) => entries.some((entry) => entry.isIntersecting) && this.props.more();
+    this.observer = new IntersectionObserver(loadIfVisible, { rootMargin: renderMargin });
     afterPaint(() => this.base && this.observer.observe(this.base));
   }
 
@@ -151,7 +157,8 @@ export function Filters({ all, view, find }) {
   return html`
     <nav class="filters" aria-label="Filters">
       ${Object.entries(views).map(([name, [text, inView]]) => html`
-        <a href=${hashLink({ view: name === "all" ? "" : name })} aria-current=${(view || "all") === name ? "page" : null}>
+        <a href=${hashLink({ view: name === "all" ? "" : name })}
+          aria-current=${(view || "all") === name ? "page" : null}>
           ${text} <span>${all.filter(inView).length}</span>
         </a>`)}
       <input type="search" placeholder="Search (/)" aria-label="Search functions" value=${find}
@@ -171,7 +178,8 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
     `;
   };
   const row = (f) => html`
-    <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)} oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
+    <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
+      oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
       address=${addressOf(f, system)} issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
   `;
@@ -180,13 +188,16 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
       <thead>
         <tr>
           ${title("name", "Function", "Sort by name")}
-          <th scope="col" class="state"><a href=${hashLink({ sort: "" })} title="Sort by state, problems first">State</a></th>
+          <th scope="col" class="state">
+            <a href=${hashLink({ sort: "" })} title="Sort by state, problems first">State</a>
+          </th>
           <th scope="col" class="why">Reason</th>
           ${Object.entries(numericColumns).map(([name, [text, about]]) => title(name, text, about))}
           <th scope="col" class="url">URL</th>
         </tr>
       </thead>
-      ${slices(rows, limit, open).map(([key, part]) => html`<${Slice} key=${key} rows=${part} open=${open} row=${row} />`)}
+      ${slices(rows, limit, open).map(([key, part]) => html`
+        <${Slice} key=${key} rows=${part} open=${open} row=${row} />`)}
     </table>
     ${rows.length > limit && html`<${LoadMore} left=${rows.length - limit} more=${more} />`}
   `;
