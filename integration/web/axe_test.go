@@ -54,6 +54,7 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 		page.waitFor(view.name, "location.hash = "+jsString(view.urlFragment)+", true")
 		page.waitFor(view.name, view.jsIsRendered)
 		page.checkAccessibility(view.name)
+		page.waitFor("the problems are collapsed", "document.querySelector('.others')?.removeAttribute('open'), true")
 		page.waitFor("the dialog is dismissed",
 			fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
 	}

@@ -98,8 +98,8 @@ func dashboardURL(c *cluster.Cluster, edge int) string {
 	return fmt.Sprintf("http://127.0.0.1:%d", c.Ports()[fmt.Sprint("edge-", edge)]["internal"])
 }
 
-// TestDashboard checks the behavior in docs/operations/dashboard.md while the functions of a real stack wake, work, fail
-// and sleep.
+// TestDashboard checks the behavior in docs/operations/dashboard.md while the functions of a real stack wake, work,
+// fail and sleep.
 func TestDashboard(t *testing.T) {
 	b := startBrowser(t)
 	c := cluster.Start(t, cluster.Options{

@@ -60,7 +60,8 @@ func testDataBrowser(t *testing.T, c *cluster.Cluster, b browser) {
 	page.waitFor("a value opens", jsClickLabel("View order-26"))
 	page.waitFor("its content is shown", "document.querySelector('.preview pre')?.innerText === 'order number 26'")
 
-	jsAsks := "document.querySelector('dialog')?.innerText.includes('Delete value order-26?') && " + jsFocusedText("Cancel")
+	jsAsks := "document.querySelector('dialog')?.innerText.includes('Delete value order-26?') && " +
+		jsFocusedText("Cancel")
 	page.waitFor("it can be deleted", jsClickLabel("Delete order-26"))
 	page.waitFor("the page asks first", jsAsks)
 	page.pressKeys(kb.Enter)

@@ -145,7 +145,8 @@ func TestPictures(t *testing.T) {
 	p.waitFor("the output is there", jsPageContains("214 files saved"))
 	saveLightAndDark("jobs", 1200, 900, ".jobs")
 
-	storeData(t, c, "POST", "sets/cart-1042?ttl=1800000", "", `{"customer": 1042, "items": [{"sku": "TEA-250", "count": 2}]}`)
+	storeData(t, c, "POST", "sets/cart-1042?ttl=1800000", "",
+		`{"customer": 1042, "items": [{"sku": "TEA-250", "count": 2}]}`)
 	storeData(t, c, "POST", "sets/cart-1043?ttl=3300000", "", `{"customer": 1043, "items": []}`)
 	storeData(t, c, "POST", "sets/feature-flags", "", `{"newCheckout": true}`)
 	storeData(t, c, "POST", "sets/visits", "", "48213")

@@ -25,7 +25,9 @@ func problemsManifest(t *testing.T) string {
 // testExplainsProblems checks that the list hints at each of five common problems, and that one click on the
 // function shows the cause within a screen of its row.
 func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
-	for _, path := range []string{"/wake-function/crashing", "/wake-function/wrongport", "/async-function/busy/status/404"} {
+	for _, path := range []string{
+		"/wake-function/crashing", "/wake-function/wrongport", "/async-function/busy/status/404",
+	} {
 		if status, body, err := c.Do(0, http.MethodPost, path, nil, nil); err != nil || status/100 != 2 {
 			t.Fatalf("POST %s: %d %s, %v", path, status, body, err)
 		}

@@ -76,7 +76,7 @@ export class Call extends Component {
   }
 
   render({ id, close }, { call, note }) {
-    const deadLettersPath = call && `dead-letters/${call.Function}`;
+    const redrivePath = call && `dead-letters/${call.Function}/redrive?id=${id}`;
     return html`
       <article class="call" aria-label="Call details">
         <p class="actions">
@@ -93,10 +93,11 @@ export class Call extends Component {
             ${["Queued", "Waiting"].includes(call.State) && html`
               <button onClick=${() => this.act("DELETE", `async-calls/${id}`, "Call cancelled.")}>Cancel call</button>`}
             ${call.State === "Dead" && html`
-              <button onClick=${() => this.act("POST", `${deadLettersPath}/redrive?id=${id}`, "Call redriven.")}>Redrive</button>`}
+              <button onClick=${() => this.act("POST", redrivePath, "Call redriven.")}>Redrive</button>`}
           </p>
           <div class="parts">
-            <${Message} title="Request" message=${call.Request} missing="Requests are deleted when the call succeeds." />
+            <${Message} title="Request" message=${call.Request}
+              missing="Requests are deleted when the call succeeds." />
             <${Message} title="Response" message=${call.Answer}
               missing="Not stored. To store responses, send the SlimFaas-Keep-Result header with the call." />
           </div>`}

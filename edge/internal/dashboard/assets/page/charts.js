@@ -85,7 +85,7 @@ export class Charts extends Component {
     return html`
       <div class="plot" data-plot=${name}>
         <p>
-          <span class="title">${title} <small class="note">${note(shown)}</small></span>
+          <span class="title">${title} <small class="note">${note(shown)}</small></span><br />
           ${series(shown).map(([label, value]) => html`
             <span class="value">${label && html`<small class=${label}>${label}</small> `}
               <strong>${format(value)}</strong></span> `)}

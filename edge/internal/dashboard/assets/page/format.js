@@ -2,8 +2,6 @@
 
 export const pluralize = (n, one, many = `${one}s`) => (n === 1 ? `1 ${one}` : `${n} ${many}`);
 
-export const capitalize = (text) => text.replace(/^./, (c) => c.toUpperCase());
-
 // formatCount abbreviates large numbers, so that they fit into a table cell.
 export function formatCount(n) {
   if (n >= 10000) return `${Math.round(n / 1000)}k`;
@@ -47,7 +45,8 @@ export function formatSize(n) {
 // formatTime formats a timestamp, with the date unless it is today.
 export function formatTime(moment) {
   const at = new Date(moment);
-  return at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString() : at.toLocaleString();
+  const clock = at.toTimeString().slice(0, 8);
+  return at.toDateString() === new Date().toDateString() ? clock : `${at.toDateString().slice(4, 10)} ${clock}`;
 }
 
 // ticksToUnixMs converts .NET ticks, which count 100 ns since the year 1.

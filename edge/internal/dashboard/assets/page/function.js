@@ -5,7 +5,7 @@ import { describeOutcome } from "./call.js";
 import { Commands } from "./commands.js";
 import { Configuration } from "./configuration.js";
 import { Controls } from "./controls.js";
-import { capitalize, formatDuration, formatTime } from "./format.js";
+import { formatDuration, formatTime } from "./format.js";
 import { renderBackticks } from "./header.js";
 import { Logs } from "./logs.js";
 import { Metrics } from "./metrics.js";
@@ -24,24 +24,23 @@ function Summary({ f, issue, now, explanation }) {
   const reason = [describeReason(f), describeNext(f, now)].filter(Boolean).join(", ");
   const problems = [explanation?.Problems, explanation?.NotReady].flatMap((list) => list ?? []); // null if empty
   const warnings = explanation?.Warnings ?? [f.Warning].filter(Boolean);
+  const repeatsReason = (text) => reason.includes(text) || text.endsWith(`: ${f.Why}`);
+  const shown = [...problems.filter((text) => !repeatsReason(text)), ...warnings];
+  const stateIsIssue = f.State === "Crashing" || f.State === "Broken";
   const isOwnIssue = issue?.Function === f.Name; // a shared entry has the cause of another function
-  const repeatsReason = (text) => text.endsWith(reason);
-  const shown = [...problems.filter((text) => !reason || !repeatsReason(text)), ...warnings];
   return html`
-    ${f.Trouble && f.Trouble !== "dead-letters" && html`
+    ${f.Trouble && f.Trouble !== "dead-letters" && !stateIsIssue && html`
       <p class="lead">
-        <strong class="problem">${f.TroubleText}</strong>
-        ${isOwnIssue && html`
-          ${!(reason && issue.Why.toLowerCase().includes(reason.toLowerCase())) && html` ${renderBackticks(issue.Why)}`}
-          ${" "}${renderBackticks(issue.Do)}`}
+        <strong class="problem">${f.TroubleText}</strong> ${isOwnIssue && renderBackticks(issue.Why)}
       </p>`}
     <p class="lead">
-      <strong>${stateOf(f)}${reason && ":"}</strong> ${reason && `${reason.replace(/\.$/, "")}.`}
+      <strong class=${stateIsIssue ? "problem" : ""}>${stateOf(f)}${reason && ":"}</strong>
+      ${reason && ` ${reason.replace(/\.$/, "")}.`}
       ${f.WaitsSince && ` The oldest queued call has been waiting for ${formatDuration(f.WaitsSince, now)}.`}
       ${explanation?.WhatWouldChangeIt && html`
         ${" "}<span class="quiet">Next: ${localizeTimes(explanation.WhatWouldChangeIt)}.</span>`}
     </p>
-    ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${capitalize(text)}</li>`)}</ul>`}
+    ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${text}</li>`)}</ul>`}
   `;
 }
 
@@ -105,16 +104,19 @@ export class FunctionDetails extends Component {
   async load() {
     const { Name } = this.props.f;
     const requestedAt = performance.now();
-    const [explanation, activity] = await Promise.allSettled([
-      request("GET", `explain/${Name}`), request("GET", `activity/${Name}`),
-    ]);
-    this.setState({
-      explanation: explanation.value ? { ...explanation.value, requestedAt } : this.state.explanation,
-      activity: activity.value ?? this.state.activity,
-      explainError: explanation.reason?.message ?? "",
-    });
-    // Retry until a scaler responds. The stream does not report when a restart or an override ends.
-    const mustPoll = explanation.reason || explanation.value.Restarting || explanation.value.Facts.Override;
+    const activity = request("GET", `activity/${Name}`).then(
+      (activity) => this.setState({ activity }),
+      () => {}, // the header reports an unreachable edge
+    );
+    let mustPoll = true; // retry until a scaler responds
+    try {
+      const explanation = await request("GET", `explain/${Name}`);
+      this.setState({ explanation: { ...explanation, requestedAt }, explainError: "" });
+      mustPoll = explanation.Restarting || explanation.Facts.Override; // the stream does not report when these end
+    } catch (error) {
+      this.setState({ explainError: error.message });
+    }
+    await activity;
     if (mustPoll && !this.unmounted) this.refresh();
   }
 

@@ -92,7 +92,8 @@ export class Jobs extends Component {
               <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
                 <time>${formatTime(ticksToUnixMs(r.StartTimestamp || r.InQueueTimestamp))}</time>
                 <span>
-                  ${r.Status}${r.Status === "Queued" && ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}`}
+                  ${r.Status}
+                  ${r.Status === "Queued" && ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}`}
                 </span>
                 ${["Queued", "Running", "Starting"].includes(r.Status) && html`
                   <button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "Job run cancelled.")}>
