@@ -33,7 +33,7 @@ func TestPictures(t *testing.T) {
 		t.Skip("SLIMFAAS_PICTURES is not set")
 	}
 	b := startBrowser(t)
-	demo := filepath.Join(cluster.Bin(), "demo-function")
+	const demo = "demo-function" // found through PATH, because the pictures show the command
 	const shortIdle = `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "8"`
 	var functions strings.Builder
 	for name, settings := range map[string]string{
@@ -51,7 +51,8 @@ func TestPictures(t *testing.T) {
 `, name, demo, settings)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Functions: functions.String(), Env: []string{"EDGE_PUBLIC_ADDRESS="},
+		Functions: functions.String(),
+		Env:       []string{"EDGE_PUBLIC_ADDRESS=", "PATH=" + cluster.Bin() + string(os.PathListSeparator) + os.Getenv("PATH")},
 		Extra: fmt.Sprintf(`jobs:
   nightly-backup:
     command: [%q, echo, "214 files saved"]
