@@ -83,6 +83,8 @@ type Driver struct {
 	highestEpoch             uint64               // highest fencing token seen in a request of a leading scaler
 	loggedMissingPermissions map[string]bool      // see logMissingPermission
 	permissionPollInterval   time.Duration        // overridden by tests
+	// missingPermissions holds what MissingPermissions returns, by permissionKey.
+	missingPermissions map[string]orchestrator.MissingPermission
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
 	forbiddenSince    map[string]time.Time
@@ -117,6 +119,7 @@ func New(options Options) (*Driver, error) {
 		permissionPollInterval:   defaultPermissionPollInterval,
 		publishedWorkloads:       map[workloadRef]bool{},
 		loggedMissingPermissions: map[string]bool{},
+		missingPermissions:       map[string]orchestrator.MissingPermission{},
 		forbiddenSince:           map[string]time.Time{},
 		deletionCostSetAt:        map[string]time.Time{},
 		sleepRecords:             sleepRecords{},
