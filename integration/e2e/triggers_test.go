@@ -61,11 +61,6 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 		fmt.Fprintf(w, "jobs %d\n", jobsGauge.Load())
 	})
 	metricsMux.HandleFunc("/vast", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "jobs 1e308") })
-	metricsMux.HandleFunc("/wide", func(w http.ResponseWriter, _ *http.Request) {
-		for i := range 1000 {
-			fmt.Fprintf(w, "jobs{i=\"%d\"} 1\n", i)
-		}
-	})
 	metricsMux.Handle("/moved", http.RedirectHandler("/jobs", http.StatusFound))
 	metricsMux.HandleFunc("/gigabyte", func(w http.ResponseWriter, _ *http.Request) {
 		line, sentBytes := strings.Repeat("x", 1<<10-3)+" 1\n", 0
@@ -91,8 +86,10 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 	withLongInterval := strings.NewReplacer(`Milliseconds":1000`, `Milliseconds":5000`).Replace
 	invalidRules := map[string]struct{ rule, wantExplanation string }{
 		"bad-query": {triggerRule("/jobs", "sum("), "parse error"},
-		// This query is too expensive: it reads a million samples.
-		"bad-dear":     {triggerRule("/wide", "sum_over_time(jobs[1m:1ms])"), "use a shorter range, or fewer series"},
+		// This query is too expensive from its first evaluation: the subquery yields 600,000 samples, however
+		// little has been scraped.
+		"bad-dear": {triggerRule("/jobs", "sum_over_time(vector(1)[10m:1ms]) + sum(jobs)"),
+			"use a shorter range, or fewer series"},
 		"bad-gigabyte": {withLongInterval(triggerRule("/gigabyte", "jobs")), "larger than 8388608 bytes"},
 		"bad-moved":    {triggerRule("/moved", "jobs"), "redirects are not followed"},
 		"bad-vast":     {triggerRule("/vast", "jobs"), "1e+308"},

@@ -43,7 +43,7 @@ var (
 	ErrUnknownFunction = errors.New("no such function")                  // 404
 	ErrStaleEpoch      = errors.New("a newer epoch has been seen")       // 412
 	ErrConflict        = errors.New("the workload has another revision") // 409
-	ErrAlreadyRunning  = errors.New("is already running")                   // 409
+	ErrAlreadyRunning  = errors.New("is already running")                // 409
 	ErrInvalid         = errors.New("invalid request")                   // 400
 	ErrStopping        = errors.New("the supervisor is stopping")        // 503
 )

@@ -48,7 +48,7 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 				{Sender: "edge-0", SupportsPause: true}, {Leader: "slimfaas-scaler-b", SupportsPause: true},
 			}
 		},
-		"edge-1 runs an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
+		"edge-1 runs an earlier release":     func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
 		"slimfaas-scaler-b does not respond": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
 		"volumes would be deleted": func(fx *fixture) {
 			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) {

@@ -109,8 +109,8 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	*d = decide.Decision{
 		Replicas: r.finalReplicas, Kind: decide.ScaleUp, ReevaluateAt: d.ReevaluateAt,
 		DepsBlockingCalls: d.DepsBlockingCalls, Warnings: d.Warnings,
-		Reason: "an operator is restarting it", WhatWouldChangeIt: "the restart ends when all old replicas have been " +
-			"replaced",
+		Reason:            "an operator is restarting it",
+		WhatWouldChangeIt: "the restart ends when all old replicas have been replaced",
 	}
 	switch {
 	case r.replicasAfterBatch > 0:

@@ -54,7 +54,8 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		}
 		crashCount = backoff.NextCrashCount(crashCount, uptime)
 		restartDelay := backoff.Delay(crashCount)
-		detail := fmt.Sprintf("%s; crash %d, restarting in %v", outcome.reason, crashCount, typed.FormatDuration(restartDelay))
+		detail := fmt.Sprintf("%s; crash %d, restarting in %v",
+			outcome.reason, crashCount, typed.FormatDuration(restartDelay))
 		if f.opts.NoRestart {
 			detail = outcome.reason + "; not restarted (--no-restart)"
 		}

@@ -92,7 +92,8 @@ func (l load) describeConcurrency() string {
 }
 
 func (l load) describeRate() string {
-	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond, typed.FormatDuration(l.window.Round(time.Second)))
+	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond,
+		typed.FormatDuration(l.window.Round(time.Second)))
 }
 
 // measureLoad computes the load from one kind of call. countersOf and waitingOf extract that kind's counters
