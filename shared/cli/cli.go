@@ -36,7 +36,7 @@ func New(name, short string, connect Connect) *cobra.Command {
 		cs.callCommand(), cs.publishCommand(),
 		cs.callsNoun(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsNoun(), cs.workersCommand(), cs.dataCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
-		cs.logsCommand(), cs.clusterCommand(),
+		cs.logsCommand(), cs.clusterCommand(), cs.doctorCommand(),
 	)
 	for _, noun := range root.Commands() {
 		addSynonyms(noun)
