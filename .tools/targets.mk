@@ -8,7 +8,7 @@ linters: bin/tools/golangci-lint
 	@for m in integration/kube integration/apps integration/web deploy/release; do \
 	  echo "== $$m"; (cd $$m && GOWORK=off $(golangci)); done
 govulncheck = go run golang.org/x/vuln/cmd/govulncheck@latest $(if $(VULNDB),-db "file://$(abspath $(VULNDB))")
-vuln: ## govulncheck, where its database can be reached; VULNDB=dir takes the database from a folder
+vuln: ## run govulncheck if its database is reachable; VULNDB=dir uses a local copy
 	@if [ -n "$(VULNDB)" ]; then [ -f "$(VULNDB)/index/db.json" ] || \
 	  { echo "vuln: VULNDB=$(VULNDB) has no index/db.json, so it is no vulnerability database"; exit 1; }; \
 	elif ! curl -fsm 5 -o /dev/null https://vuln.go.dev/index/db.json; then \
@@ -37,14 +37,14 @@ docs: ## generate the reference pages from the code
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
-tidy: ## go mod tidy, each module alone
+tidy: ## run go mod tidy in each module
 	@.tools/modules.sh tidy
-pins: ## make the modules require each other at HEAD, for `go install`; a workflow runs this after a merge
+pins: ## pin the modules to each other at HEAD for `go install`; a workflow runs this after a merge
 	@.tools/modules.sh pins
 LAST_RELEASE := e8beddc9
 apidiff: bin/tools/apidiff ## fail if the exported Go API is incompatible with that of LAST_RELEASE
 	@.tools/apidiff/check.sh $(LAST_RELEASE)
-verify: tidy generate apidiff ## generated files are current, each module builds alone, and the Go API is compatible
+verify: tidy generate apidiff ## check that generated files are current, each module builds alone, and the Go API is compatible
 	@cd integration && go run ./docs check
 	@.tools/modules.sh vet
 	@git diff --exit-code --stat -- . || { echo "verify: run 'make generate tidy' and commit the result"; exit 1; }

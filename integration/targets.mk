@@ -8,7 +8,7 @@ race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 # By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
 race_env = GORACE=atexit_sleep_ms=0 $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
 .PHONY: build-race
-build-race: bin/race/detector ## the programs with the race detector, in bin/race
+build-race: bin/race/detector ## build the programs with the race detector into bin/race
 	@$(foreach p,$(PROGRAMS),echo "building bin/race/$(p)" && \
 	  $(race_env) go build $(race) -trimpath -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
@@ -18,7 +18,7 @@ build-race: bin/race/detector ## the programs with the race detector, in bin/rac
 unit_flags := -trimpath -ldflags="-s -w" -timeout 5m -parallel 6
 race_skipping_packages = \
   $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.SkipUnderRace' $(addprefix ./,$(MODULES)))))
-unit: bin/race/detector ## the tests of the packages, with the race detector where goroutines meet
+unit: bin/race/detector ## run the unit tests, with the race detector
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
 	@$(race_env) go test $(race) $(unit_flags) ./queue/...
 	@$(race_env) go test $(race) $(unit_flags) -p 3 ./edge/... ./scaler/... ./deploy/... ./shared/...
@@ -37,24 +37,24 @@ integration-short: build build-race
 integration-long: build
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin $(processes) ./install ./servers
-integration: build-race ## short and long tests, all with the race detector, a stack at a time or CLUSTERS=n
+integration: build-race ## run the short and long tests with the race detector; CLUSTERS=n runs n stacks at once
 	@echo "testing real processes"
 	@cd integration && $(race_env) SLIMFAAS_BIN=$(CURDIR)/bin/race \
 	  go test $(race) -trimpath -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
 
 .PHONY: chaos fuzz apps
 chaos_tests := ^Test(Chaos|Workers$$|FullDisk|HungDisk|InvalidDataDirectory|PerCaller|Clients|OrdinaryServers)
-chaos: build ## the fault tests at full size: SEED=n again the same, RUN=regexp some, CHAOS_PERCENT=n smaller
+chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)
-fuzz: ## each fuzz target for FUZZTIME (20s), or the targets whose names begin with TARGET; WORKERS=n
+fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \
 	  for t in $$(grep -oE "^func $${TARGET:-Fuzz}[A-Za-z0-9_]*" $$f | cut -c6-); do \
 	    echo "== $${f%%/*} $$t"; go test -run '^$$' -fuzz "^$$t$$" -fuzztime $${FUZZTIME:-20s} \
 	      $(if $(WORKERS),-parallel $(WORKERS)) ./$$(dirname $$f); \
 	  done; \
 	done
-apps: build ## real applications (docs/guides/applications.md) behind the local stack; names what to install; RUN=regexp
+apps: build ## test the applications of docs/examples on the local stack; RUN=regexp
 	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
@@ -69,16 +69,16 @@ ROUNDS ?= $(if $(BASE),9,5)
 LENGTH ?= 3s
 
 .PHONY: timing surface upgrade data
-timing: build $(BASE_BIN) ## the figures which a race detector would spoil; or BASE=REF
+timing: build $(BASE_BIN) ## test latency and memory limits without the race detector; BASE=REF compares with a commit
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_BASE_BIN=$(BASE_BIN) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
-surface: build ## integration/surface/list.txt anew: all that people can build on (docs/development/developing.md)
+surface: build ## regenerate integration/surface/list.txt, the list of everything that users can rely on
 	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(CURDIR)/bin $(processes) -run '^TestSurface$$' ./surface
 upgrade_tests = $(if $(BACK),-run '^Test(UpgradeUnderLoad$$|Downgrade)',-skip '^TestDowngrade')
-upgrade: build $(BASE_BIN) ## our programs replace those of BASE=REF under load, in three orders; BACK=1: the way back
+upgrade: build $(BASE_BIN) ## upgrade from BASE=REF under load, in three orders; BACK=1 tests the downgrade
 	@cd integration && $(if $(BACK),QUEUE_STATS_BYTES=0) \
 	  SLIMFAAS_BIN=$(if $(BACK),$(BASE_BIN),$(CURDIR)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(CURDIR)/bin,$(BASE_BIN)) \
 	  $(processes) $(upgrade_tests) -v ./upgrade
-data: $(BASE_BIN) ## the programs of BASE=REF store one of everything, for the tests of integration/stored
+data: $(BASE_BIN) ## write data directories with the programs of BASE=REF, for integration/stored
 	@cd integration && SLIMFAAS_BASE_BIN=$(BASE_BIN) go test -count=1 -run '^TestWriteFolders$$' -v ./stored

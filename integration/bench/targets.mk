@@ -5,19 +5,19 @@ bench_test = cd integration && SLIMFAAS_BIN=$(CURDIR)/bin go test -tags bench -c
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
 AGAINST := $(if $(BASE),-against $(BASE_BIN))
 
-bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/development/testing.md)
-bench-queue: build $(BASE_BIN) ## the queue against JetStream, or BASE=REF: LENGTH=3s of an interval, ROUNDS=5
+bench: bench-queue bench-edge ## benchmark against other software on this machine (docs/reference/benchmarks.md)
+bench-queue: build $(BASE_BIN) ## benchmark the queue against JetStream or BASE=REF; LENGTH=3s, ROUNDS=5
 	@$(bench_test) -timeout 20m -run '^TestBenchQueue' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
-bench-backlog: build $(BASE_BIN) ## waiting calls, and fairness in a flood; BASE=REF: memory alone; WAITING=1000000
+bench-backlog: build $(BASE_BIN) ## benchmark a backlog of WAITING=1000000 calls, and fairness; BASE=REF compares only memory
 	@$(bench_test) -timeout 60m -run '^TestBench($(if $(BASE),Memory,Fairness|Backlog))' \
 	  -args -length $${LENGTH:-5s} $(if $(WAITING),-waiting $(WAITING)) $(AGAINST) | $(figures)
-bench-edge: build $(BASE_BIN) ## the edge against its peers, or BASE=REF: LENGTH=3s, ROUNDS=5, RUN=regexp
+bench-edge: build $(BASE_BIN) ## benchmark the edge against other proxies or BASE=REF; LENGTH=3s, ROUNDS=5, RUN=regexp
 	@$(bench_test) -timeout 60m -run '$(or $(RUN),^TestBenchEdge)' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
 	@$(if $(BASE),,go test -tags bench -count=1 -run '$(or $(RUN),^TestBench)' -v \
 	  ./edge/internal/proxy/eventloop | $(figures))
-bench-scale: build ## autoscaling against Knative's rule, in a flash crowd, and its cost (docs/guides/autoscaling.md)
+bench-scale: build ## benchmark autoscaling against Knative's algorithm, and measure its cost
 	@go test -tags bench -count=1 -p 1 -timeout 20m -run '^Test(Bench|RandomHistories)' -v \
 	  ./scaler/internal/decide/scale ./scaler/internal/controller | $(figures)
 	@$(bench_test) -timeout 20m -run '^TestBenchTriggers$$' -args -rounds $(ROUNDS) | $(figures)

@@ -11,7 +11,7 @@ PODMAN_TESTS = cd allinone && \
   $(CURDIR)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile)" -test.timeout 5m
 
 # Use the running engine if there is one. Otherwise engine.sh starts a private one.
-e2e-compose: build ## docker-compose.yaml on a real engine (root; docker.io and docker-compose): RUN=regexp
+e2e-compose: build ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
 	@cd scaler && CGO_ENABLED=0 go test -c -trimpath -o $(CURDIR)/bin/compose-conformance.test \
 	  ./internal/dockeragent
 	@cd integration && CGO_ENABLED=0 go test -c -trimpath -tags compose -o $(CURDIR)/bin/compose-e2e.test ./compose && \
@@ -26,9 +26,9 @@ e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the
 	  ./engine.sh bash -euc '$(images_of_bin) ONLY="slimfaas demo-function" && $(PODMAN_TESTS)'
 e2e-compose-full: export SLIMFAAS_FULL := 1
 e2e-compose-full: COMPOSE_TIMEOUT := 2h
-e2e-compose-full: e2e-compose ## the same with the sizes of docs/guides/docker.md
+e2e-compose-full: e2e-compose ## run e2e-compose at full size
 e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose
-e2e-compose-v5: bin/tools/docker-compose e2e-compose ## the small tests with Compose v5, built from source
+e2e-compose-v5: bin/tools/docker-compose e2e-compose ## run e2e-compose with Compose v5, built from source
 bin/tools/docker-compose: .tools/compose/go.mod
 	@echo "building Compose v5: the first time it takes some minutes"
 	@mkdir -p bin/tools && cd .tools/compose && \

@@ -20,7 +20,7 @@ kube-packages: bin/kubecluster
 	@bin/kubecluster -missing >/dev/null
 bin/kubecluster: FORCE
 	@cd integration/kube && GOWORK=off go build -o $(CURDIR)/bin/kubecluster ./cmd/kubecluster
-e2e-kube: kube-packages build ## our installation on a real Kubernetes on this machine (root): RUN=regexp
+e2e-kube: kube-packages build ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
 	@cd scaler && go test -c -trimpath -o $(CURDIR)/bin/kube-conformance.test ./internal/orchestrator/kube
 	@cd integration && CGO_ENABLED=0 go build -trimpath -o $(CURDIR)/bin/recorder ./recorder
 	@cd integration/kube && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/kube-e2e.test ./e2e
@@ -30,7 +30,7 @@ e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: KUBE_TIMEOUT := 3h
 e2e-kube-full: export HELM := $(CURDIR)/bin/helm
 e2e-kube-full: KUBE_TESTS += && cd ../helm && $(CURDIR)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
-e2e-kube-full: bin/helm e2e-kube ## the same with the sizes of docs/development/testing.md, and the Helm chart
+e2e-kube-full: bin/helm e2e-kube ## run e2e-kube at full size, and test the Helm chart
 bin/helm: FORCE
 	@cd integration/kube/helm && GOWORK=off go build -o $(CURDIR)/bin/helm helm.sh/helm/v3/cmd/helm && \
 	  GOWORK=off go test -c -o $(CURDIR)/bin/kube-helm.test .

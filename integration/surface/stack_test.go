@@ -407,7 +407,7 @@ func (s *stack) addQueryParameterFacts(runID, callID string) {
 		"/async-calls?limit=", "/async-calls?after=", "/async-calls?state=", "/async-calls?state=Dead&function=",
 		"/dead-letters/failing?limit=", "/dead-letters/failing?after=", "/async-calls/" + callID + "?wait=",
 		"/job/report/" + runID + "?wait=", "/logs/steady?tail=", "/logs/steady?follow=", "/logs/steady?replica=",
-		"/history?range=", "/history?step=", "/savings?range=",
+		"/logs/steady?since=", "/logs/steady?timestamps=", "/history?range=", "/history?step=", "/savings?range=",
 	} {
 		baseline, parameter, _ := strings.Cut(path, "?")
 		if before, last, hasSecondParameter := strings.Cut(parameter, "&"); hasSecondParameter {

@@ -28,7 +28,7 @@ type requestOptions struct {
 
 func addRequestFlags(c *cobra.Command) *requestOptions {
 	r := &requestOptions{cmd: c}
-	c.Flags().StringVarP(&r.method, "request", "X", "", "HTTP `method` (default GET, or POST with --data)")
+	c.Flags().StringVarP(&r.method, "request", "X", "", "HTTP `method` (by default GET, or POST with --data)")
 	c.Flags().StringVarP(&r.bodyArg, "data", "d", "", "request `body`: TEXT, @FILE, or @- for standard input")
 	c.Flags().StringArrayVarP(&r.headers, "header", "H", nil, "request `header` as 'Name: value' (repeatable)")
 	return r

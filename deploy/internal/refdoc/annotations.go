@@ -156,7 +156,8 @@ func renderAnnotations(p page) string {
 			if strings.Contains(e.Example, `"`) {
 				example = "'" + e.Example + "'"
 			}
-			fmt.Fprintf(&b, "\n### %s\n\n%s\n\n```yaml\n%s: %s\n```\n\n", e.Name, strings.TrimSpace(e.Description), e.Name, example)
+			fmt.Fprintf(&b, "\n### %s\n\n%s\n\n", e.Name, strings.TrimSpace(e.Description))
+			fmt.Fprintf(&b, "```yaml\n%s: %s\n```\n\n", e.Name, example)
 			fmt.Fprintf(&b, "Type: %s. Default: %s. Platforms: %s.", e.typeText(), e.defaultText(), cmp.Or(e.Platforms, "all"))
 			if e.DotNet {
 				b.WriteString(" Also in SlimFaas for .NET.")
