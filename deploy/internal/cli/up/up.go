@@ -51,7 +51,7 @@ func New(environ []string) *cobra.Command {
 		RunE:              func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()
-	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
+	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, if it exists)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
 	flags.StringVar(&o.functionName, "name", "", "function name (default: the directory's name)")
