@@ -30,11 +30,14 @@ bin/tools/golangci-lint: .tools/lint/go.mod
 
 protobuf: bin/tools/buf bin/tools/protoc-gen-go
 	@cd shared && PATH=$(CURDIR)/bin/tools:$$PATH ../bin/tools/buf generate
-docs: ## docs/configuration.md from the settings
+docs: docs-api ## docs/configuration.md from the settings
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
 	  printf '\n## slimfaas, all in one container\n\nIt takes the settings of all the others, too.\n\n'; \
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
+.PHONY: docs-api
+docs-api: ## openapi.json, http-api.md and problems.md in docs/reference, from the routes and types
+	@(cd edge && go run . surface) | (cd integration && go run ./openapi/generate ..)
 tidy: ## go mod tidy, each module alone
 	@.tools/modules.sh tidy
 pins: ## make the modules require each other at HEAD, for `go install`; a workflow runs this after a merge

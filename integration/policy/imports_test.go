@@ -88,7 +88,7 @@ var allowedImporters = map[string][]string{
 	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/raftnode/..."},
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},
 	"go.yaml.in/yaml": {
-		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate",
+		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate", "integration/openapi/generate",
 	},
 	"golang.org/x/term":           {"shared/cli", "shared/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect"},

@@ -8,7 +8,7 @@ import "strings"
 func Surface() (lines []string) {
 	for i := range patterns {
 		p := &patterns[i]
-		if p.family == NotBuilt || p.family == StatusStream {
+		if p.family == NotBuilt {
 			continue
 		}
 		methods := p.methods

@@ -1,0 +1,470 @@
+# The schemas of the status and operator routes.
+schemas:
+  FunctionStatus:
+    go: edge/internal/httpapi.functionStatus
+    text: The replica counts of a function.
+    fields:
+      NumberReady: &ready The number of ready replicas.
+      NumberRequested: &desired The desired number of replicas.
+      PodType: The kind of workload, such as `Deployment` or `StatefulSet`.
+      Visibility: The function's default visibility, `Public` or `Private`.
+      Name: &name The function's name.
+  StateEvent:
+    go: edge/internal/httpapi.stateEvent
+    text: The state of all functions, in the format of SlimFaas for .NET.
+    fields:
+      Functions: All functions.
+      Queues: The backlog of each function. Empty for external callers, and if the queue does not respond.
+  FunctionState:
+    go: edge/internal/httpapi.functionState
+    text: A function in the status stream. External callers do not get the optional fields.
+  FunctionDetails:
+    go: edge/internal/httpapi.functionDetails
+    text: A function's settings and replicas.
+    fields:
+      Trust: "`Trusted` if the function's replicas count as internal callers, and otherwise `Untrusted`."
+      ReplicasMin: &replicasMin The minimum number of replicas. With 0, the function can scale to zero.
+      ReplicasAtStart: &replicasAtStart The number of replicas that a wake-up starts.
+      TimeoutSecondBeforeSetReplicasMin: The idle timeout in seconds.
+      NumberParallelRequest: &asyncLimit The maximum number of concurrent async calls.
+      NumberParallelRequestPerPod: &asyncReplicaLimit The maximum number of concurrent async calls per replica.
+      DependsOn: &dependencies The functions that must be ready before this one starts.
+      Pods: &replicas The function's replicas.
+  Pod:
+    go: edge/internal/httpapi.podState
+    text: A replica in the status stream.
+    fields:
+      Name: The replica's name.
+      Status: "`Starting`, `Running` or `Terminating`."
+      Ready: Whether the replica is ready for calls.
+  Backlog:
+    go: edge/internal/httpapi.queueState
+    text: The backlog of a function.
+    fields:
+      Name: *name
+      Length: The number of unfinished async calls.
+
+  Overview:
+    go: edge/internal/httpapi.homeResponse
+    text: An overview of the installation.
+    fields:
+      Version: The edge's version. Hidden from external callers on the public port.
+      Functions: All functions.
+      Links: Other routes that this edge serves.
+      Troubles: The current health issues. Only with `troubles`.
+      Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
+  OverviewFunction:
+    go: edge/internal/httpapi.homeFunction
+    text: A function in the overview. Health issues and the fields after them appear only with `troubles`.
+    fields:
+      State: >-
+        `Ready`, `Starting` or `Asleep`. Callers who may see details can also get `Draining`, `Crashing` or `Broken`
+        (invalid annotations).
+      Reason: Why the function is in this state. Empty for callers who may not see details.
+      Paused: &paused True if an operator has paused the function.
+      Trouble: &issueKind The kind of the function's most severe health issue.
+      TroubleText: &issueText A description of that issue.
+      Address: &address Where users reach the function.
+  FunctionSummary:
+    go: edge/internal/dashboard.FunctionSummary
+    text: Further facts about a function.
+    fields:
+      SleepsAt: &sleepsAt When the function will scale to zero if it gets no more calls, in Unix milliseconds.
+      DeadLetters: &deadLetters The number of async calls that failed permanently.
+      Warning: &warning The first warning about the function's annotations.
+  Link:
+    go: edge/internal/httpapi.homeLink
+    text: A route that the overview links to.
+    fields:
+      Path: The route's path.
+      About: What the route returns.
+  PublicAddress:
+    go: edge/internal/httpapi.publicAddress
+    text: Where users reach a function.
+    fields:
+      Port: &publicPort The public port, as seen from outside the edge's container.
+      Host: &host The function's own host name (`SlimFaas/Host`).
+      TLS: &publicTLS True if the public port serves HTTPS.
+  HealthIssue:
+    go: edge/internal/health.Issue
+    text: A condition that needs an operator's attention.
+    fields:
+      Kind: A stable identifier, such as `crashing`, `stuck` or `dead-letters`.
+      Tone: The severity, which is `bad` if callers are affected and otherwise `warn`.
+      Function: The affected function, if any.
+      Job: The affected job, if any.
+      Text: What is wrong.
+      Why: The cause.
+      Do: What to do about it.
+
+  Explanation:
+    go: scaler/internal/controller.Explanation
+    text: Why a function has its current number of replicas.
+    fields:
+      Function: *name
+      Replicas: The current replica counts.
+      Decision: The number of replicas that the function should have.
+      Reason: The reason for the decision.
+      Facts: The inputs to the decision.
+      WhatWouldChangeIt: What would lead to a different decision.
+      Command: The command line of a local process, without secrets.
+      Images: The images of the function's containers.
+      Restarting: True while the function's replicas are being replaced.
+      Pause: Present while the function is paused.
+      ScaledBy: What scales the function instead of SlimFaas, such as a HorizontalPodAutoscaler.
+      Scaling: The autoscaler's calculation. Present while a function with a target or triggers is awake.
+      AsyncCalls: Describes the reduced async concurrency of a function that has reported being busy.
+      Awaited: The dependencies, or the condition for draining, that the function is waiting for.
+      Port: The port on which replicas are called, and why. Empty if there was no choice.
+      NotReady: Up to ten reasons why replicas are missing, not ready or unreachable.
+      Problems: &annotationErrors Errors in the function's annotations.
+      Warnings: Warnings about the function's configuration.
+      Epoch: &epoch The election term of the leading scaler.
+      Leader: The scaler that responded.
+  ReplicaCounts:
+    go: scaler/internal/controller.ReplicaCounts
+    text: A function's replicas by state.
+    fields:
+      Wanted: The number of replicas requested from the orchestrator.
+      Ready: *ready
+      Starting: The number of replicas that are starting.
+      Draining: The number of replicas that are finishing their requests before they stop.
+  DecisionInputs:
+    go: scaler/internal/controller.DecisionInputs
+    text: The load and the settings from which the scaler decides.
+    fields:
+      InFlight: &inFlight The number of calls in progress, across all edges.
+      Streams: &streams How many of the calls in progress are open streams or upgraded connections.
+      Parked: &pending The number of requests that are waiting for a replica.
+      Deliveries: The number of deliveries that the edges have in progress.
+      Queued: The number of async calls that are due and waiting for a replica.
+      Running: The number of async calls with an attempt in progress.
+      Awaiting: The number of async calls that are waiting for their callback.
+      Waiting: The number of async calls that are waiting for their delay or a retry.
+      NextTryInMs: The time until the next waiting call is due, in milliseconds, or null.
+      AtOnce: The reduced limit on concurrent async calls, if the function has reported being busy.
+      LastActiveAgoMs: The time since the function was last in use, in milliseconds, or null if unknown.
+      IdleTimeoutSeconds: &idleTimeout The idle timeout that currently applies, in seconds.
+      ReplicasMin: *replicasMin
+      ReplicasAtStart: *replicasAtStart
+      DependsOn: *dependencies
+      Override: The replica count that an operator has set, or null.
+      LiveEdges: The edges that are reporting their load.
+      QueueReadAgoMs: The age of the scaler's copy of the queue's state, in milliseconds, or null if it has none.
+  Override:
+    go: scaler/internal/controller.Override
+    text: A replica count that was set with `PUT /scale/{function}`.
+    fields:
+      Replicas: The number of replicas.
+      ForMs: The remaining time, in milliseconds.
+  Pause:
+    go: scaler/internal/controller.Pause
+    text: The progress of a pause.
+    fields: {Stopped: "True once no replica is left, not even a terminating one."}
+  Scaling:
+    go: scaler/internal/controller.ScalingExplanation
+    text: The autoscaler's calculation.
+    fields:
+      Wanted: The number of replicas that the signals ask for.
+      Replicas: The number of replicas after applying the limits.
+      Suggested: True if the autoscaler only suggests a count and changes nothing.
+      Signals: The measurements that the autoscaler follows.
+      Limits: The limits that changed the count.
+      Changes: The latest changes, oldest first.
+  ScalingSignal:
+    go: scaler/internal/controller.Signal
+    text: A measurement that the autoscaler follows.
+    fields:
+      Name: The name of the target or trigger.
+      Value: The measured value.
+      Target: The target value.
+      Formula: The calculation, as text.
+      Replicas: The number of replicas that this signal asks for.
+      Unknown: Why the signal has no value.
+  ScalingLimit:
+    go: scaler/internal/controller.Limit
+    text: A limit that the autoscaler applied.
+    fields:
+      Name: The limit's name.
+      Replicas: The number of replicas after applying the limit.
+      Words: A description of the limit.
+  ScalingChange:
+    go: scaler/internal/controller.Change
+    text: A past change of the replica count.
+    fields:
+      AgoMs: The time since the change, in milliseconds.
+      From: The number of replicas before.
+      To: The number of replicas after.
+      Reason: The reason for the change.
+  EdgeView:
+    go: edge/internal/httpapi.localFunctionState
+    text: What an edge knows about a function when no scaler responds.
+    fields:
+      Function: *name
+      Wanted: *desired
+      Reason: The reason that the scaler last gave for that number.
+      Epoch: The election term of the scaler that published this information.
+      Seq: The sequence number of this information within the term.
+      Replicas: *replicas
+      Problems: *annotationErrors
+  Replica:
+    go: edge/internal/httpapi.replicaJSON
+    text: A replica, as an edge sees it.
+    fields:
+      Name: The replica's name.
+      State: "`Pending`, `Starting`, `Ready`, `Draining` or `Gone`."
+      Detail: The orchestrator's explanation of the state, if any.
+      Usable: Whether this edge would send calls to the replica now.
+  Activity:
+    go: edge/internal/httpapi.activityResponse
+    text: A function's replicas, settings and recent deliveries.
+    fields:
+      Replicas: *replicas
+      Hears: The events that the function subscribes to.
+      Events: Recent deliveries of events, newest first.
+      Calls: Recent attempts of async calls, newest first.
+      Public: *address
+      Settings: The function's effective settings.
+  FunctionSettings:
+    go: edge/internal/httpapi.functionSettings
+    text: A function's effective settings, from its annotations and the defaults.
+    fields:
+      IdleTimeoutSeconds: *idleTimeout
+      StreamIdleTimeoutSeconds: How long an idle stream keeps the function awake, in seconds. 0 means indefinitely.
+      ReplicasMin: *replicasMin
+      ReplicasAtStart: *replicasAtStart
+      ReplicasMax: The maximum number of replicas, if one is set.
+      DependsOn: *dependencies
+      Hosts: The function's own host names.
+      Port: The port from `SlimFaas/Port`.
+      HealthPath: The path from `SlimFaas/Health`.
+      Private: True if only internal callers may call the function, unless a path rule says otherwise.
+      PathRules: Exceptions to the default visibility. The first matching rule applies.
+      RequireKey: True if external callers need an API key.
+      SyncTimeoutSeconds: The timeout of a sync call, in seconds.
+      AsyncTimeoutSeconds: The timeout of one attempt of an async call, in seconds.
+      RetryDelaysSeconds: The delay before each retry of an async call, in seconds.
+      RetryStatuses: The HTTP statuses after which an async call is retried.
+      AsyncConcurrency: *asyncLimit
+      AsyncConcurrencyPerReplica: *asyncReplicaLimit
+      SyncConcurrency: The maximum number of concurrent sync calls. Absent if there is no limit.
+      SyncConcurrencyPerReplica: The maximum number of concurrent sync calls per replica. Absent if there is no limit.
+  PathRule:
+    go: edge/internal/httpapi.pathRule
+    text: The visibility of a group of paths.
+    fields:
+      Path: The prefix of the paths.
+      Private: True if only internal callers may call these paths.
+  ScaleRequest:
+    go: edge/internal/httpapi.scaleRequest
+    text: A replica count for a limited time.
+    required: [Replicas]
+    fields:
+      Replicas: The number of replicas, between the function's minimum and maximum.
+      ForSeconds: How long the count applies, in seconds. The default is 60, and the maximum is 30 days.
+  KeepAwakeRequest:
+    go: edge/internal/httpapi.keepAwakeRequest
+    text: The duration for which all functions stay awake.
+    required: []
+    fields: {TimeoutSeconds: "The duration in seconds. The default is 90, and the maximum is 24 hours."}
+  KeepAwakeProgress:
+    go: shared/hold.Progress
+    text: How far waking all functions has progressed.
+    fields:
+      Ready: The number of functions that have a ready replica.
+      Pending: The functions that are not ready yet.
+      Skipped: The functions that will not be woken, because they are paused or not scaled by SlimFaas.
+  UnreadyFunction:
+    go: shared/hold.Function
+    text: A function that has no ready replica.
+    fields:
+      Name: *name
+      Wanted: *desired
+      Reason: Why the function is not ready.
+
+  Cluster:
+    go: edge/internal/httpapi.clusterStatus
+    text: The components of an installation.
+    nullable: [Edges]
+    fields:
+      Installation: The installation's ID.
+      Queue: The queue's Raft cluster.
+      Scaler: The leading scaler.
+      Edges: The connected edges, or null if the queue has no leader to ask.
+  ClusterQueue:
+    go: edge/internal/httpapi.clusterQueue
+    text: The queue's Raft cluster, as one node sees it.
+    fields:
+      Node: The queue node that responded.
+      Leader: &queueLeader The queue's leader. Empty if unknown.
+      Term: The current Raft term.
+      AppliedIndex: The index of the last log entry that the node has applied.
+      CommitIndex: The index of the last committed log entry.
+      Members: The queue nodes.
+  ClusterMember:
+    go: edge/internal/httpapi.clusterMember
+    text: A queue node.
+    fields:
+      Name: The node's name.
+      RaftAddress: The address at which other queue nodes reach it.
+      ApiAddress: The address at which edges and scalers reach it.
+      Voter: Whether the node votes in elections.
+  ClusterScaler:
+    go: edge/internal/httpapi.clusterScaler
+    text: The leading scaler.
+    fields:
+      Leader: &scalerLeader The name of the leading scaler. Empty if unknown.
+      Epoch: *epoch
+  ClusterEdge:
+    go: edge/internal/httpapi.clusterEdge
+    text: An edge that is connected to the queue.
+    fields:
+      Name: The edge's name.
+      Session: The ID of the edge's session in the queue.
+      Address: The edge's address.
+
+  Period:
+    go: shared/stats.Period
+    text: The period that statistics cover.
+    enums: {Range: [hour, week]}
+    fields:
+      Range: The requested period.
+      Now: The end of the period, in Unix milliseconds.
+      Since: The time from which data exists, in Unix milliseconds.
+  History:
+    go: shared/stats.History
+    text: Statistics over time. Each array has one value per step, oldest first.
+    fields:
+      From: The start of the first step, in Unix milliseconds.
+      Step: The length of a step, in milliseconds.
+      Calls: &calls The number of calls.
+      Errors: &errors The number of failed calls.
+      Wakes: &coldStarts The number of cold starts.
+      CallMs: &callMs The mean duration of a call, in milliseconds.
+      Replicas: &meanReplicas The mean number of replicas.
+      WakeMs: &coldStartMs The mean duration of a cold start, in milliseconds.
+      Total: The same figures for the whole period.
+  HistoryTotals:
+    go: shared/stats.Totals
+    text: Statistics for a whole period.
+    fields:
+      Calls: *calls
+      Errors: *errors
+      Wakes: *coldStarts
+      CallMs: *callMs
+      Replicas: *meanReplicas
+      WakeMs: *coldStartMs
+  Savings:
+    go: shared/stats.Savings
+    text: An estimate of what scaling to zero has saved.
+    fields:
+      Text: A summary in one sentence.
+      Basis: How the figures were obtained.
+      Total: The saving of all selected functions together.
+      Own: The resources that SlimFaas itself uses.
+      Namespaces: The saving of each namespace.
+      Functions: The saving of each function.
+  Saving:
+    go: shared/stats.Saving
+    text: >-
+      The saving of a function or a group of functions. `Memory` and `Cores` are the average amounts saved, and are
+      negative if more replicas ran than the baseline.
+    fields:
+      Name: The name of the function or namespace. Empty for the total.
+      Namespace: The namespace.
+      Seconds: How long the function existed while SlimFaas was running, in seconds.
+      Asleep: The fraction of that time spent asleep, from 0 to 1.
+      Replicas: *meanReplicas
+      ReplicasAtStart: The baseline, which is the number of replicas assumed to run all the time without SlimFaas.
+      ReplicaMemory: The memory of one replica, in bytes. 0 for a group.
+      ReplicaCores: The CPU cores of one replica. 0 for a group.
+  ResourceUsage:
+    go: shared/stats.Resources
+    text: An amount of memory and CPU.
+    fields:
+      Memory: Memory in bytes.
+      Cores: CPU cores.
+      Source: Where the figures come from, which is `measured`, `requests` or `mixed`. Empty if unknown.
+
+  QueryRequest:
+    go: struct { Query, Deployment, Source string; NowUnixSeconds *int64 }
+    text: A PromQL query on the scraped metrics.
+    required: [Query]
+    fields:
+      Query: The PromQL expression.
+      Deployment: The function whose metrics the query reads.
+      Source: The name of one of the function's external metric sources.
+      NowUnixSeconds: The time at which to evaluate the query, in Unix seconds. The default is now.
+  QueryResult:
+    go: struct { Value float64 `json:"value"` }
+    text: The result of a PromQL query.
+    fields: {value: The query's value.}
+  QueryError:
+    go: struct { Error string `json:"error"` }
+    text: A failed PromQL query, in the error format of SlimFaas for .NET.
+    fields: {error: Why the query failed.}
+  MetricsStore:
+    go: scaler/internal/triggers.StoreStats
+    text: The size of the scaler's store of scraped metrics.
+    fields:
+      requestedMetricNames: The metrics that the scaler collects.
+      timestampBuckets: The number of distinct timestamps.
+      seriesCount: The number of time series.
+      totalPoints: The number of samples.
+
+  Snapshot:
+    go: edge/internal/dashboard.Snapshot
+    text: The complete state that the dashboard shows.
+    fields:
+      Now: &edgeTime The edge's time, in Unix milliseconds.
+      System: The state of the SlimFaas components.
+      Troubles: The current health issues, one of each kind, most severe first.
+      Functions: All functions.
+  SnapshotChange:
+    go: edge/internal/dashboard.snapshotDelta
+    text: What has changed since the previous event.
+    fields:
+      Now: *edgeTime
+      System: The state of the SlimFaas components, if it has changed.
+      Functions: The functions that were added or changed.
+      Gone: The names of the functions that were removed.
+      Troubles: The complete list of health issues, if it has changed.
+  SnapshotSystem:
+    go: edge/internal/dashboard.System
+    text: The state of the SlimFaas components.
+    fields:
+      Edge: The name of this edge.
+      Version: The version of this edge.
+      Edges: The number of edges, including this one.
+      Scaler: *scalerLeader
+      Queue: *queueLeader
+      Asked: True if the queue was polled recently. Otherwise `Queue` may be out of date.
+      Nodes: The number of queue nodes.
+      Synced: True if the edge has the complete list of functions.
+      Port: *publicPort
+      TLS: *publicTLS
+  SnapshotFunction:
+    go: edge/internal/dashboard.FunctionRow
+    text: A function on the dashboard. Optional fields are left out when they are zero, false or empty.
+    fields:
+      Name: *name
+      State: "`Ready`, `Starting`, `Asleep`, `Draining`, `Crashing` or `Broken` (invalid annotations)."
+      Why: Why the function is in this state.
+      Paused: *paused
+      Idle: True if the function is awake only because its idle timeout has not expired.
+      Trouble: *issueKind
+      TroubleText: *issueText
+      Warning: *warning
+      Host: *host
+      SleepsAt: *sleepsAt
+      Takes: While the function starts, its usual cold start time in milliseconds.
+      Running: *ready
+      Wanted: *desired
+      InFlight: *inFlight
+      Parked: *pending
+      Streams: *streams
+      Calls: Finished calls per second.
+      Errors: Failed calls per second.
+      Queued: The number of async calls that are waiting for their first attempt or a retry.
+      WaitsSince: When the oldest async call that is due began to wait, in Unix milliseconds.
+      Dead: *deadLetters

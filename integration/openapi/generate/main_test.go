@@ -1,0 +1,56 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+const repositoryRoot = "../../.."
+
+func TestMismatchesBetweenCodeAndDescriptionsFailGeneration(t *testing.T) {
+	// This list has the route table in the format that `edge surface` prints.
+	surface, err := os.ReadFile(repositoryRoot + "/integration/surface/list.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for wantError, change := range map[string]func(*descriptions){
+		"route GET /ws has no description": func(d *descriptions) {
+			for i, section := range d.Sections {
+				if section.Name == "Workers" {
+					d.Sections[i].Operations = nil
+				}
+			}
+		},
+		"operation GET /gone is described, but the edge has no such route": func(d *descriptions) {
+			d.Sections[0].Operations[0].Route = "GET /gone"
+		},
+		"field CallStatus.Tries has no description": func(d *descriptions) {
+			delete(d.Schemas["CallStatus"].Fields, "Tries")
+		},
+		"field CallStatus.Gone is described, but": func(d *descriptions) {
+			d.Schemas["CallStatus"].Fields["Gone"] = "Removed."
+		},
+		"type shared/data.TableUsage has no description": func(d *descriptions) { delete(d.Schemas, "TableUsage") },
+		"parameter tail has no description":              func(d *descriptions) { delete(d.Parameters, "tail") },
+		"header ETag has no description":                 func(d *descriptions) { delete(d.Headers, "ETag") },
+		// The code spells this type without its prefix.
+		"problem type uri-too-long has no description": func(d *descriptions) { delete(d.Problems, "uri-too-long") },
+		"problem type gone is described, but the code does not use it": func(d *descriptions) {
+			d.Problems["gone"] = d.Problems["stale"]
+		},
+	} {
+		t.Run(wantError, func(t *testing.T) {
+			t.Parallel()
+			described, err := loadDescriptions()
+			if err != nil {
+				t.Fatal(err)
+			}
+			change(described)
+			_, err = generateFiles(repositoryRoot, parseRoutes(string(surface)), described)
+			if err == nil || !strings.Contains(err.Error(), wantError) {
+				t.Errorf("got error %v", err)
+			}
+		})
+	}
+}
