@@ -46,7 +46,7 @@ func (s *stack) exerciseFunctionsAndEvents() {
 	s.expectForAllMethods(200, "/function/shop/hello/you")
 	s.expect(404, "GET /function/unknown/hello/you")
 	s.expect(401, "GET /function/spare/hello/you", "Sec-Fetch-Site: cross-site") // makes the caller external
-	s.expect(200, "GET /function/failing/hello/you") // a cold start
+	s.expect(200, "GET /function/failing/hello/you")                             // a cold start
 	s.expectForAllMethods(204, "/wake-function/shop")
 	s.expectForAllMethods(204, "/wake-functions")
 	s.expect(204, "POST /wake-function/shop?wait=30s")
@@ -215,10 +215,11 @@ func (s *stack) exerciseInspection() {
 	s.expectText(`"Signals":[{`, "GET /explain/shop")
 	s.expect(404, "GET /explain/unknown")
 	s.expect(404, "GET /cluster", "Sec-Fetch-Site: cross-site")
+	s.expect(200, "GET /logs/shop?since=1h&timestamps=true")
 	s.expect(400, "GET /logs/shop?tail=many")
 	s.expectText(`"Event":"news"`, "GET /activity/shop")
 	for _, suffix := range []string{"", "/shop"} {
-		s.expect(200, "GET /history"+suffix+"?range=hour")
+		s.expect(200, "GET /history"+suffix+"?range=hour&step=60")
 		s.expectText(`"Name":"shop"`, "GET /savings"+suffix)
 	}
 	s.expect(400, "GET /history?range=year")

@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -40,10 +41,10 @@ const (
 // revision that the request names.
 var (
 	ErrUnknownFunction = errors.New("no such function")                  // 404
-	ErrStaleEpoch      = errors.New("an epoch above this one was seen")  // 412
+	ErrStaleEpoch      = errors.New("a newer epoch has been seen")       // 412
 	ErrConflict        = errors.New("the workload has another revision") // 409
-	ErrAlreadyRunning  = errors.New("runs already")                      // 409
-	ErrInvalid         = errors.New("cannot be asked for")               // 400
+	ErrAlreadyRunning  = errors.New("is already running")                   // 409
+	ErrInvalid         = errors.New("invalid request")                   // 400
 	ErrStopping        = errors.New("the supervisor is stopping")        // 503
 )
 
@@ -115,11 +116,7 @@ func New(o Options) *Server {
 	})
 	mux.HandleFunc("POST "+wire.LocalPathWake, newMutationHandler(s, o.Backend.Wake))
 	mux.HandleFunc("GET "+wire.LocalPathStatus, s.handleStatus)
-	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(
-		r *http.Request, w io.Writer, lines int, follow bool,
-	) error {
-		return o.Backend.Output(r.Context(), w, r.FormValue("function"), r.FormValue("replica"), lines, follow)
-	}))
+	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(s.writeReplicaOutput))
 	if o.Runs != nil {
 		s.registerRunRoutes(mux)
 	}
@@ -190,7 +187,7 @@ func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, target an
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(target); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
+		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "invalid request body: " + err.Error()})
 		return false
 	}
 	return true
@@ -209,6 +206,8 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, ErrInvalid):
 		return http.StatusBadRequest
+	case errors.As(err, new(logquery.UnsupportedError)):
+		return http.StatusNotImplemented
 	case errors.Is(err, ErrStopping):
 		return http.StatusServiceUnavailable
 	}

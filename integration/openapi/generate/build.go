@@ -173,7 +173,7 @@ func (b *builder) referToParameter(key string) reference {
 		b.failf("parameter %s has no description", key)
 	}
 	b.doc.Components.Parameters[key] = parameter{
-		Name: cmp.Or(d.Name, key), In: d.In, Description: d.Text, Required: d.Required || d.In == "path",
+		Name: d.name(key), In: d.In, Description: d.Text, Required: d.Required || d.In == "path",
 		Schema: &schema{Type: schemaTypes{cmp.Or(d.Type, "string")}, Enum: d.Enum},
 	}
 	return reference{"#/components/parameters/" + key}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"fmt"
 	"io/fs"
@@ -44,6 +45,8 @@ type parameterDescription struct {
 	Required bool
 	Text     string
 }
+
+func (d parameterDescription) name(key string) string { return cmp.Or(d.Name, key) }
 
 // sectionDescription is a group of operations: a tag in the document and a section of the page.
 type sectionDescription struct {

@@ -5,9 +5,9 @@
 //   - Routes, methods and access rules come from the edge's route table, which `edge surface` prints.
 //   - JSON schemas come from the Go types. They are read from source because most are unexported and
 //     belong to three modules that must not import each other, which rules out reflection.
-//   - Problem types come from the string literals in the source.
+//   - Problem types and query parameters come from the string literals in the source.
 //
-// Generation fails if a route, field or problem type has no description, or if a description matches nothing.
+// Generation fails if one of these has no description, or if a description matches nothing.
 package main
 
 import (
@@ -55,7 +55,7 @@ func generateFiles(root string, routes []route, described *descriptions) (map[st
 	source := newSourceTree(root)
 	titles, problemsErr := findProblemTypes(source, described.Problems)
 	doc, documentErr := buildDocument(source, routes, described)
-	if err := errors.Join(problemsErr, documentErr); err != nil {
+	if err := errors.Join(problemsErr, documentErr, checkQueryParameters(source, described.Parameters)); err != nil {
 		return nil, err
 	}
 	encoded, err := encodeJSON(doc)

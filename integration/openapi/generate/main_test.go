@@ -32,7 +32,7 @@ func TestMismatchesBetweenCodeAndDescriptionsFailGeneration(t *testing.T) {
 			d.Schemas["CallStatus"].Fields["Gone"] = "Removed."
 		},
 		"type shared/data.TableUsage has no description": func(d *descriptions) { delete(d.Schemas, "TableUsage") },
-		"parameter tail has no description":              func(d *descriptions) { delete(d.Parameters, "tail") },
+		"query parameter tail has no description":        func(d *descriptions) { delete(d.Parameters, "tail") },
 		"header ETag has no description":                 func(d *descriptions) { delete(d.Headers, "ETag") },
 		// The code spells this type without its prefix.
 		"problem type uri-too-long has no description": func(d *descriptions) { delete(d.Problems, "uri-too-long") },

@@ -13,27 +13,40 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const addHelp = `Adds nodes that run and wait (QUEUE_JOIN=true, empty data directory). All of them first get the
-log without having a vote; when one has stayed close to the leader for a second it gets its vote,
-one after the other. The result must be an odd number of voters: one more than an odd number
-survives no more deaths. Repeating the command goes on where it stopped.
-A name that was ever used must not be given to an empty directory again: take a new one. A member
-that lost its directory is not added, it rejoins under its own name (queue rejoin).
+const addHelp = `Add running nodes that are waiting to join (QUEUE_JOIN=true, empty data directory). They first
+receive the log as non-voters, and are promoted one at a time once they have kept up with the
+leader for a second. The resulting number of voters must be odd, because an even number tolerates
+no additional failure. If the command is interrupted, run it again to continue.
+
+Never reuse a name for a node with an empty data directory. A member that lost its directory is not
+added again: it uses "queue rejoin".
+
+Examples:
+  queue add queue-3=10.0.0.4 queue-4=10.0.0.5
 `
 
-const removeHelp = `Takes nodes out, one after the other; a leader first hands the leadership to a voter that stays.
-Refused when most of the voters that remain do not answer. A removed node keeps running, is not
-ready and says so: stop it, and throw its data directory away. Repeating the command goes on where
-it stopped.
+const removeHelp = `Remove nodes one at a time. A leader first transfers leadership to a remaining voter. The command
+is refused if a majority of the remaining voters does not respond. A removed node keeps running
+and reports that it is not ready: stop it and delete its data directory. If the command is
+interrupted, run it again to continue.
+
+Examples:
+  queue remove queue-3 queue-4
 `
 
-const replaceHelp = `Adds NEW as add does, and when it votes removes OLD as remove does. OLD may be dead. At no time do
-fewer voters count than before, so the cluster never stands on two. NEW runs already
-(QUEUE_JOIN=true, empty data directory) and has a name of its own.
+const replaceHelp = `Add NEW and, once it is a voter, remove OLD, which may be down. The number of voters never drops
+below what it was. NEW must already be running (QUEUE_JOIN=true, empty data directory) under a name
+that has not been used before.
+
+Examples:
+  queue replace queue-1 queue-3=10.0.0.4
 `
 
-const transferHelp = `Hands the leadership to another voter, which takes some milliseconds. Edges and scalers follow by
-themselves.
+const transferHelp = `Transfer leadership to another voter. This takes a few milliseconds, and edges and scalers follow
+automatically.
+
+Examples:
+  queue transfer --to queue-1
 `
 
 func runAdd(ctx context.Context, inv *invocation) error {
@@ -90,8 +103,8 @@ func (inv *invocation) addMembers(
 					}
 				}
 				if len(resultingVoters)%2 == 0 && !allowEven {
-					return true, usagef("%d voters would be the result (%s): an even number survives no more deaths than one less; "+
-						"add another one with the same command, or say --allow-even",
+					return true, usagef("this would result in %d voters (%s), and an even number adds no fault tolerance; "+
+						"add one more node in the same command, or use --allow-even",
 						len(resultingVoters), strings.Join(resultingVoters, ", "))
 				}
 				voterCountChecked = true
@@ -102,7 +115,7 @@ func (inv *invocation) addMembers(
 				existing.GetRaftAddress() == m.GetRaftAddress() &&
 				!leaderInfo.GetConfigurationPending() {
 				if !membershipReported {
-					inv.printLine("%s is a member, and gets the log", m.GetName())
+					inv.printLine("%s is a member and is replicating the log", m.GetName())
 				}
 				membershipReported = true
 				return true, nil
@@ -120,7 +133,7 @@ func (inv *invocation) addMembers(
 	}
 	for _, m := range newMembers {
 		if err := inv.promoteMember(ctx, client, m.GetName()); err != nil {
-			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w",
+			return fmt.Errorf("promoting %s (it is still a non-voter; run the command again, or remove the node): %w",
 				m.GetName(), err)
 		}
 	}
@@ -135,9 +148,9 @@ func (inv *invocation) promoteMember(ctx context.Context, client *clusterClient,
 	) (bool, error) {
 		switch member := findMember(leaderInfo, name); {
 		case member == nil:
-			return true, errors.New("it is no member any more")
+			return true, errors.New("it is no longer a member")
 		case member.GetVoter() && !leaderInfo.GetConfigurationPending():
-			inv.printLine("%s votes: %d voters", name, len(voterNames(leaderInfo)))
+			inv.printLine("%s is now a voter (%d voters)", name, len(voterNames(leaderInfo)))
 			return true, nil
 		case member.GetVoter():
 			return false, nil
@@ -148,7 +161,7 @@ func (inv *invocation) promoteMember(ctx context.Context, client *clusterClient,
 			}))
 		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != lastPrintedError {
 			lastPrintedError = err.Error()
-			inv.printLine("%s does not vote yet: %s", name, lastPrintedError)
+			inv.printLine("%s is not a voter yet: %s", name, lastPrintedError)
 		}
 		return false, err
 	})
@@ -186,11 +199,11 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 			case findMember(leaderInfo, name) == nil && leaderInfo.GetConfigurationPending():
 				return false, nil
 			case findMember(leaderInfo, name) == nil && removalRequested:
-				inv.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away",
+				inv.printLine("%s was removed (%d voters remain); stop it and delete its data directory",
 					name, len(voterNames(leaderInfo)))
 				return true, nil
 			case findMember(leaderInfo, name) == nil:
-				inv.printLine("%s is no member", name)
+				inv.printLine("%s is not a member", name)
 				return true, nil
 			// GetNode is the name of the responding node, which here is the leader.
 			case leaderInfo.GetCluster().GetNode() == name:
@@ -198,7 +211,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 				if err != nil {
 					return true, err
 				}
-				inv.printLine("%s leads: %s takes over", name, successor)
+				inv.printLine("transferring leadership from %s to %s", name, successor)
 				_, err = leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: successor}))
 				return false, err
 			}
@@ -224,10 +237,10 @@ func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bo
 	})
 	switch {
 	case len(remainingVoters) == 0:
-		return usagef("nobody would be left to vote")
+		return usagef("cannot remove all voters")
 	case len(remainingVoters)%2 == 0 && len(remainingVoters) < len(currentVoters) && !allowEven:
-		return usagef("%d voters would be left (%s): an even number survives no more deaths than one less; "+
-			"remove another one with the same command, replace it instead, or say --allow-even",
+		return usagef("this would leave %d voters (%s), and an even number adds no fault tolerance; "+
+			"remove one more node in the same command, use `queue replace`, or use --allow-even",
 			len(remainingVoters), strings.Join(remainingVoters, ", "))
 	}
 	return nil
@@ -248,7 +261,7 @@ func chooseSuccessor(leaderInfo *wire.NodeResponse, statuses []nodeStatus, names
 		}
 	}
 	if successor == "" {
-		return "", errors.New("it leads, and no voter that stays answers")
+		return "", errors.New("it is the leader, and none of the remaining voters responds")
 	}
 	return successor, nil
 }
@@ -264,7 +277,7 @@ func runReplace(ctx context.Context, inv *invocation) error {
 	}
 	if newMembers[0].GetName() == oldName {
 		return usagef(
-			"the new node needs a name of its own: under %q the others would believe that it has what the old one had", oldName)
+			"the new node needs a new name: as %q, the other nodes would assume that it has the old node's data", oldName)
 	}
 	client, err := inv.newClient()
 	if err != nil {
@@ -278,10 +291,10 @@ func runReplace(ctx context.Context, inv *invocation) error {
 		currentVoters := voterNames(leaderInfo)
 		switch {
 		case findMember(leaderInfo, oldName) == nil && findMember(leaderInfo, newMembers[0].GetName()) == nil:
-			return true, usagef("%s is no member (%s are)", oldName, strings.Join(currentVoters, ", "))
+			return true, usagef("%s is not a member (voters: %s)", oldName, strings.Join(currentVoters, ", "))
 		case len(currentVoters) < 3 && !inv.allowEvenVoters:
-			return true, usagef("%d voters: the cluster would stand on two for a moment, where the death of either stops it; "+
-				"say --allow-even if it may", len(currentVoters))
+			return true, usagef("the cluster has only %d voters, so one failure during the replacement can stop it; "+
+				"use --allow-even to accept that risk", len(currentVoters))
 		}
 		return true, nil
 	})
@@ -312,10 +325,10 @@ func runTransfer(ctx context.Context, inv *invocation) error {
 		currentLeader := leaderInfo.GetCluster().GetNode()
 		switch {
 		case inv.transferTarget == currentLeader:
-			inv.printLine("%s leads", currentLeader)
+			inv.printLine("%s is the leader", currentLeader)
 			return true, nil
 		case inv.transferTarget == "" && previousLeader != "" && currentLeader != previousLeader:
-			inv.printLine("%s leads, %s did", currentLeader, previousLeader)
+			inv.printLine("%s is the leader (previously %s)", currentLeader, previousLeader)
 			return true, nil
 		case len(voterNames(leaderInfo)) == 1:
 			return true, ExitError{ExitFailed, fmt.Errorf("%s is the only voter", currentLeader)}

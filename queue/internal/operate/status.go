@@ -12,14 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const statusHelp = `Asks every member how it is and prints one line for each. LAG is in entries of the log, CONTACT
-how long ago a follower heard the leader. Ends with 3 when there is no leader, a member does not
-answer, or a change of the membership is not committed.
+const statusHelp = `Query every member and print one line for each. LAG is the number of log entries that a node is
+behind, and CONTACT is the time since a follower last heard from the leader. The exit status is 3
+if there is no leader, a member does not respond, or a membership change is not committed.
+
+Examples:
+  queue status
+  queue status --json
 `
 
-const membersHelp = `Prints the membership as the leader's log has it, or, while nobody leads, as the node knows it
-that knows of most entries.
-With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
+const membersHelp = `Print the membership according to the leader or, if there is none, according to the node with the
+longest log. With --env, print it as the value of QUEUE_MEMBERS for a joining node.
+
+Examples:
+  queue members
+  queue members --env
 `
 
 // clusterStatus combines the responses of all nodes. `queue status --json` prints it. InstallationID
@@ -76,7 +83,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		for _, status := range statuses {
 			errs = append(errs, status.err)
 		}
-		return summary, nil, fmt.Errorf("no node answers: %w", errors.Join(errs...))
+		return summary, nil, fmt.Errorf("no node responded: %w", errors.Join(errs...))
 	}
 	responsesByName, errorsByAddress := map[string]*wire.NodeResponse{}, map[string]error{}
 	for _, status := range statuses {
@@ -97,7 +104,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		problems = append(problems, errNoLeader)
 	}
 	if summary.HasPendingChange {
-		problems = append(problems, errors.New("a change of the membership is not committed"))
+		problems = append(problems, errors.New("a membership change is not yet committed"))
 	}
 	for _, m := range cluster.GetMembers() {
 		row := memberStatus{
@@ -120,7 +127,7 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 		} else {
 			err := errorsByAddress[m.GetApiAddress()]
 			if err == nil {
-				err = errors.New("no answer")
+				err = errors.New("no response")
 			}
 			row.Error = err.Error()
 			problems = append(problems, fmt.Errorf("%s: %w", m.GetName(), err))
@@ -175,7 +182,7 @@ func runStatus(ctx context.Context, inv *invocation) error {
 func (inv *invocation) printStatusTable(summary clusterStatus) {
 	leader := summary.Leader
 	if leader == "" {
-		leader = "nobody"
+		leader = "none"
 	}
 	inv.printLine("installation %s   leader %s   term %d   committed %d",
 		summary.InstallationID, leader, summary.Term, summary.CommitIndex)

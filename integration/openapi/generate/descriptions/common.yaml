@@ -125,18 +125,28 @@ parameters:
   callLimit: {name: limit, in: query, type: integer, text: "The page size, from 1 to 1000. The default is 100."}
   cancelLimit:
     {name: limit, in: query, type: integer, text: "Cancels at most this many calls (1 to 1000) instead of all."}
-  afterCall: {name: after, in: query, text: "Starts after the call with this ID, such as the last of the previous page."}
+  afterCall: {name: after, in: query, text: "Starts after the call with this ID, such as the last on a page."}
   deadLetter: {name: id, in: query, text: The ID of one dead letter. The default is all of the function's.}
   tail:
     in: query
     type: integer
     text: How many of the latest lines to show, from 0 to 10000. The default is 100.
+  since:
+    in: query
+    text: Shows only lines that are newer than a duration, such as `10m`, or than a time in RFC 3339 format.
+  timestamps: {in: query, type: boolean, text: Starts each line with its time in RFC 3339 format.}
   follow: {in: query, type: boolean, text: Keeps the response open and streams new output.}
   replica:
     in: query
     text: >-
       The name of one replica. The default is all current replicas, and `*` also follows replicas that start later.
   historyRange: {name: range, in: query, enum: [hour, week], text: The period. The default is the last hour.}
+  step:
+    in: query
+    type: integer
+    text: >-
+      The length of a step in seconds: a multiple of 10 for the hour, or of 600 for the week. Use it instead of
+      averaging percentiles yourself. The default is the shortest step.
   savingsRange: {name: range, in: query, enum: [hour, week], text: The period. The default is the last week.}
   total: {in: query, text: "If present, the response leaves out the figures for each namespace and function."}
   troubles: {in: query, text: "If present, the response includes the current health issues. Only for operators."}
@@ -226,5 +236,6 @@ headers:
   SlimFaas-Asleep: "`true` if the edge responded to an uptime monitor on behalf of a sleeping function."
   SlimFaas-Detail: The rule that an invalid ID violates.
   SlimFaas-Element-Id: The ID of the async call or job run.
+  SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, which older releases ignore."
   Warning: Names a part of the request that was ignored, such as an unknown JSON field.
   WWW-Authenticate: '`Bearer realm="slimfaas"`, which asks for an API key.'

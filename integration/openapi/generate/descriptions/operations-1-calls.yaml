@@ -235,10 +235,10 @@ sections:
     id: getJobRunLogs
     summary: Read the output of a job run
     text: Returns what the run wrote to standard output and standard error.
-    parameters: [tail, follow]
+    parameters: [tail, since, timestamps, follow]
     responses:
-      200: {text: The output., media: [text/plain]}
-    problems: [bad-request, no-output, output-refused, unavailable]
+      200: {text: The output., media: [text/plain], headers: [SlimFaas-Log-Times-Applied]}
+    problems: [bad-request, no-output, log-times-unsupported, output-refused, unavailable]
   - route: POST /job-schedules/{job}
     id: createJobSchedule
     summary: Add a schedule
@@ -248,7 +248,10 @@ sections:
     parameters: [scheduleIdempotencyKey]
     body: {text: One schedule or several., json: "ScheduleRequest | []ScheduleRequest"}
     responses:
-      201: {text: "The ID, or an array of IDs if the body was an array.", json: "Created | []Created", headers: [Warning]}
+      201:
+        text: The ID, or an array of IDs if the body was an array.
+        json: Created | []Created
+        headers: [Warning]
     problems: [invalid, bad-request, not-found, not-json, full, unavailable, outcome-unknown]
     example: |
       curl -X POST http://127.0.0.1:30021/job-schedules/report -H 'Content-Type: application/json' \

@@ -70,10 +70,10 @@ sections:
     id: getFunctionLogs
     summary: Read the output of a function
     text: Returns what the function's replicas wrote to standard output and standard error.
-    parameters: [tail, follow, replica]
+    parameters: [tail, since, timestamps, follow, replica]
     responses:
-      200: {text: The output., media: [text/plain]}
-    problems: [bad-request, no-output, output-refused, unavailable]
+      200: {text: The output., media: [text/plain], headers: [SlimFaas-Log-Times-Applied]}
+    problems: [bad-request, no-output, log-times-unsupported, output-refused, unavailable]
     example: |
       curl 'http://127.0.0.1:30021/logs/shop?tail=20'
   - route: GET /activity/{function}
@@ -151,7 +151,7 @@ sections:
     id: getHistory
     summary: Get statistics
     text: Returns time series of calls, errors, cold starts, latency and replicas for all functions together.
-    parameters: &historyParameters [historyRange]
+    parameters: &historyParameters [historyRange, step]
     responses: &history
       200: {text: The time series., json: History}
     problems: &statisticsProblems [bad-request, conflict, unavailable]

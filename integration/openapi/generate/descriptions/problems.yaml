@@ -95,6 +95,12 @@ problems:
       The route needs an API key, and the request has none or an unknown one. The status is 403 if a caller without a
       key asks for a longer `SlimFaas-Delay` than `EDGE_KEYLESS_MAX_DELAY` allows.
     action: Send a key from `EDGE_API_KEYS_FILE` in the `SlimFaas-Api-Key` header, or as a bearer token.
+  log-times-unsupported:
+    statuses: [501]
+    meaning: >-
+      The request has `since` or `timestamps`, but the log has no times. Either a component runs an older release, or
+      only the stored end of a finished job run is left.
+    action: Leave out these parameters, or upgrade the component that `detail` names.
   method-not-allowed:
     statuses: [405]
     meaning: The route exists but does not accept this method.

@@ -333,7 +333,9 @@ schemas:
       Since: The time from which data exists, in Unix milliseconds.
   History:
     go: shared/stats.History
-    text: Statistics over time. Each array has one value per step, oldest first.
+    text: >-
+      Statistics over time. Each array has one value per step, oldest first. Percentiles are estimates within 12%.
+      They are 0 for a step without samples, and absent if the whole period has none.
     fields:
       From: The start of the first step, in Unix milliseconds.
       Step: The length of a step, in milliseconds.
@@ -343,6 +345,10 @@ schemas:
       CallMs: &callMs The mean duration of a call, in milliseconds.
       Replicas: &meanReplicas The mean number of replicas.
       WakeMs: &coldStartMs The mean duration of a cold start, in milliseconds.
+      CallP50Ms: &callP50 The median duration of a call, in milliseconds.
+      CallP95Ms: &callP95 The 95th percentile of the duration of a call, in milliseconds.
+      WakeP50Ms: &coldStartP50 The median duration of a cold start, in milliseconds.
+      WakeP95Ms: &coldStartP95 The 95th percentile of the duration of a cold start, in milliseconds.
       Total: The same figures for the whole period.
   HistoryTotals:
     go: shared/stats.Totals
@@ -354,6 +360,12 @@ schemas:
       CallMs: *callMs
       Replicas: *meanReplicas
       WakeMs: *coldStartMs
+      CallP50Ms: *callP50
+      CallP95Ms: *callP95
+      WakeP50Ms: *coldStartP50
+      WakeP95Ms: *coldStartP95
+      CallSamples: The number of calls that the percentiles cover.
+      WakeSamples: The number of cold starts that the percentiles cover.
   Savings:
     go: shared/stats.Savings
     text: An estimate of what scaling to zero has saved.

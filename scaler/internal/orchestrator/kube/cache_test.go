@@ -80,7 +80,7 @@ func TestNonFunctionIsNotPublished(t *testing.T) {
 	for range 2 { // the second time is a status update
 		cluster.putObject(testDeployment("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Function="perhaps" is neither`) {
+	if len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Function="perhaps" must be`) {
 		t.Errorf("warnings for an invalid SlimFaas/Function = %q", warnings)
 	}
 }
@@ -252,5 +252,15 @@ func TestMissingDeletionCostPermissionCausesWarning(t *testing.T) {
 			w.DriverWarnings) != test.wantWarnings {
 			t.Errorf("%+v: %q", test, w.DriverWarnings)
 		}
+	}
+}
+
+func TestWorkloadHasImages(t *testing.T) {
+	t.Parallel()
+	cluster := newClusterCache("ns")
+	cluster.putObject(testStatefulSet("db", "postgres:17"))
+	w, _ := cluster.buildWorkload(workloadRef{"ns", kindStatefulSet, "db"})
+	if !slices.Equal(w.Images, []string{"postgres:17"}) {
+		t.Errorf("images %v", w.Images)
 	}
 }
