@@ -38,7 +38,7 @@ docs: docs-api ## generate the reference pages from the code
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
 .PHONY: docs-api
-docs-api: ## generate openapi.json, http-api.md and problems.md in docs/reference
+docs-api: ## generate the OpenAPI document, the HTTP API reference and the page of problem types
 	@(cd edge && go run . surface) | (cd integration && go run ./openapi/generate ..)
 tidy: ## go mod tidy, each module alone
 	@.tools/modules.sh tidy

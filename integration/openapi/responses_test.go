@@ -204,6 +204,7 @@ func (s *stack) exerciseStatus() {
 	s.expect(200, "GET /status-functions-stream")
 	s.expect(200, "GET /status-functions-stream", "Sec-Fetch-Site: cross-site")
 	s.expectText(`"dead-letters"`, "GET /?troubles=true")
+	s.expectText(`"Checks":[{`, "GET /?troubles=true&checks=true")
 }
 
 func (s *stack) exerciseInspection() {

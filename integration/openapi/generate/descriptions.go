@@ -93,6 +93,7 @@ type schemaDescription struct {
 type problemDescription struct {
 	Statuses        []int
 	Meaning, Action string
+	Title           string // for the example, if the code computes the title
 }
 
 // loadDescriptions merges the files in the order of their names. Sections are appended, and maps are joined.

@@ -1,5 +1,5 @@
-// Command generate writes the reference of the HTTP API: openapi.json, http-api.md and problems.md in
-// docs/reference. Run it with `make docs-api`.
+// Command generate writes the reference of the HTTP API: docs/reference/openapi.json,
+// docs/reference/http-api.md and docs/reference/problems.md. Run it with `make docs-api`.
 //
 // The code decides what exists, and the YAML files in descriptions/ say what it means:
 //   - Routes, methods and access rules come from the edge's route table, which `edge surface` prints.
@@ -43,14 +43,14 @@ func run(root string) error {
 		return err
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(root, "docs", "reference", name), content, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(root, name), content, 0o644); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// generateFiles returns the content of each file by name, or all mismatches between code and descriptions.
+// generateFiles returns the content of each file by path, or all mismatches between code and descriptions.
 func generateFiles(root string, routes []route, described *descriptions) (map[string][]byte, error) {
 	source := newSourceTree(root)
 	titles, problemsErr := findProblemTypes(source, described.Problems)
@@ -63,8 +63,8 @@ func generateFiles(root string, routes []route, described *descriptions) (map[st
 		return nil, err
 	}
 	return map[string][]byte{
-		"openapi.json": encoded,
-		"http-api.md":  renderAPIPage(doc),
-		"problems.md":  renderProblemsPage(described, titles),
+		"docs/reference/openapi.json": encoded,
+		"docs/reference/http-api.md":  renderAPIPage(doc),
+		"docs/reference/problems.md":  renderProblemsPage(described, titles),
 	}, nil
 }

@@ -138,7 +138,7 @@ func renderProblemsPage(described *descriptions, titles map[string]string) []byt
 		p.paragraph(d.Meaning)
 		p.paragraph("**What to do:** " + d.Action)
 		p.paragraph(fmt.Sprintf("```json\n{\"type\": %q, \"title\": %q, \"status\": %d}\n```",
-			problemPrefix+name, cmp.Or(titles[name], http.StatusText(d.Statuses[0])), d.Statuses[0]))
+			problemPrefix+name, cmp.Or(titles[name], d.Title, http.StatusText(d.Statuses[0])), d.Statuses[0]))
 	}
 	return p.content()
 }

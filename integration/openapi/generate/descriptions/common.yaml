@@ -150,6 +150,7 @@ parameters:
   savingsRange: {name: range, in: query, enum: [hour, week], text: The period. The default is the last week.}
   total: {in: query, text: "If present, the response leaves out the figures for each namespace and function."}
   troubles: {in: query, text: "If present, the response includes the current health issues. Only for operators."}
+  checks: {in: query, text: "Together with `troubles`, returns the checks of `slimfaas doctor` instead."}
   once: {in: query, text: "If present, the stream ends after the first event."}
   key: {in: query, text: "An API key, for WebSocket clients that cannot set headers."}
   namespace:

@@ -20,6 +20,7 @@ problemsIntroduction: |
 
 problems:
   asleep:
+    title: Function is asleep
     statuses: [503]
     meaning: >-
       The function has no ready replica, and this request does not wake it because it matches `SlimFaas/NoWakePaths`

@@ -52,6 +52,7 @@ schemas:
       Functions: All functions.
       Links: Other routes that this edge serves.
       Troubles: The current health issues. Only with `troubles`.
+      Checks: The checks of `slimfaas doctor`. Only with `troubles` and `checks`.
       Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
   OverviewFunction:
     go: edge/internal/httpapi.homeFunction
@@ -85,6 +86,14 @@ schemas:
       Port: &publicPort The public port, as seen from outside the edge's container.
       Host: &host The function's own host name (`SlimFaas/Host`).
       TLS: &publicTLS True if the public port serves HTTPS.
+  HealthCheck:
+    go: edge/internal/health.Check
+    text: The result of one check of `slimfaas doctor`.
+    fields:
+      Name: The check's name, such as `queue` or `certificates`.
+      Summary: What was found to be in order. It applies only if there are no issues.
+      Unchecked: The parts of the check that could not be made, one sentence each.
+      Troubles: The issues that the check found.
   HealthIssue:
     go: edge/internal/health.Issue
     text: A condition that needs an operator's attention.
