@@ -23,17 +23,16 @@ const repoRoot = "../../.."
 // docPage is a documentation page under test. Each of its commands must be either run or explicitly skipped.
 type docPage struct {
 	path         string
-	text         string
+	blocks       []string        // the contents of the sh and yaml code blocks
 	dir          string          // where commands run; links to the repository's deploy and bin
 	covered      map[string]bool // by command line: whether it was run or skipped
 	placeholders *strings.Replacer
 }
 
 var (
-	blockCommandPattern = regexp.MustCompile(
-		`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
-	inlineCommandPattern = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
-	shellCommentPattern  = regexp.MustCompile(`\s+#.*$`)
+	codeBlockPattern    = regexp.MustCompile("(?ms)^```(\\w*)[^\n]*\n(.*?)^```$")
+	commandPattern      = regexp.MustCompile(`(?m)^(?:\(umask|kubectl|curl|helm|make|slimfaas|deploy/\S+\.sh) .*$`)
+	shellCommentPattern = regexp.MustCompile(`\s+#.*$`)
 )
 
 // openDocPage reads the part of a page between startMarker and endMarker, or all of it if startMarker is
@@ -51,7 +50,7 @@ func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements
 		text, _, _ = strings.Cut(text, endMarker)
 	}
 	p := &docPage{
-		path: path, text: text, covered: map[string]bool{},
+		path: path, covered: map[string]bool{},
 		placeholders: strings.NewReplacer(append([]string{"http://<node>:30021", publicURL()}, replacements...)...),
 	}
 	p.dir = t.TempDir()
@@ -64,9 +63,17 @@ func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements
 			t.Fatal(err)
 		}
 	}
-	for _, match := range append(blockCommandPattern.FindAllStringSubmatch(text, -1),
-		inlineCommandPattern.FindAllStringSubmatch(text, -1)...) {
-		p.covered[shellCommentPattern.ReplaceAllString(match[1], "")] = false
+	for _, match := range codeBlockPattern.FindAllStringSubmatch(text, -1) {
+		language, block := match[1], match[2]
+		if language == "sh" || language == "yaml" {
+			p.blocks = append(p.blocks, block)
+		}
+		if language != "sh" {
+			continue
+		}
+		for _, line := range commandPattern.FindAllString(block, -1) {
+			p.covered[shellCommentPattern.ReplaceAllString(line, "")] = false
+		}
 	}
 	return p
 }
@@ -91,7 +98,8 @@ func (p *docPage) tryCommand(t *testing.T, line string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	command := exec.CommandContext(ctx, "bash", "-c", p.placeholders.Replace(line))
-	command.Dir, command.Env = p.dir, append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
+	command.Dir, command.Env = p.dir, append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"),
+		"PATH="+filepath.Join(p.dir, "bin")+":"+os.Getenv("PATH"))
 	var out bytes.Buffer
 	command.Stdout, command.Stderr = &out, &out
 	err := command.Run()
@@ -117,16 +125,12 @@ func (p *docPage) waitForOutput(t *testing.T, line, text string) {
 // why.
 func (p *docPage) skipCommand(line, _ string) { p.covered[line] = true }
 
-// findBlock returns the first indented code block that contains the given text, without its indentation.
+// findBlock returns the first sh or yaml code block that contains the given text.
 func (p *docPage) findBlock(t *testing.T, substring string) string {
 	t.Helper()
-	for block := range strings.SplitSeq(p.text, "\n\n") {
-		if strings.HasPrefix(block, "    ") && strings.Contains(block, substring) {
-			var out strings.Builder
-			for line := range strings.Lines(block) {
-				out.WriteString(strings.TrimPrefix(line, "    "))
-			}
-			return out.String() + "\n"
+	for _, block := range p.blocks {
+		if strings.Contains(block, substring) {
+			return block
 		}
 	}
 	t.Fatalf("%s has no block with %q", p.path, substring)
@@ -228,9 +232,9 @@ func TestReadmeCommands(t *testing.T) {
 		t.Errorf("%d pods received the event, want 5", podsWithEvent)
 	}
 	p.waitForOutput(t, "curl -i http://<node>:30021/function/secret/hello/world", "404 Not Found")
-	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo ls", "reader-c")
+	p.waitForOutput(t, "slimfaas -n slimfaas-demo ls", "reader-c")
 	p.waitForOutput(t, "kubectl -n slimfaas-demo get deployment hello", "0/0")
-	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello is waking up")
+	p.waitForOutput(t, "slimfaas -n slimfaas-demo wake hello", "hello is waking up")
 	eventually(t, 5*time.Second, "hello is woken", func() error {
 		if desiredReplicas, _ := replicaCounts(t, "deployment", "hello"); desiredReplicas != 1 {
 			return errNotYet
@@ -352,10 +356,6 @@ func TestKubernetesGuideCommands(t *testing.T) {
 			p.skipCommand(line, "TestHelmInProduction has it")
 		}
 	}
-	for _, line := range []string{"kubectl delete pod", "kubectl set env", "kubectl delete -k"} {
-		p.skipCommand(line, "prose")
-	}
-	p.skipCommand("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
 	p.skipCommand("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
 	uninstallOverlay(t, demoOverlayDir)
 
@@ -403,7 +403,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	p.runBlock(t, "create deployment hello")
 	callHello()
 
-	p.waitForOutput(t, "bin/slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
+	p.waitForOutput(t, "slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
 	p.runBlock(t, "get lease slimfaas-scaler")
 	p.runCommand(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
 	kubectl(t, "wait", "-n", systemNamespace, "--for=condition=complete", "--timeout=60s", "job/renew-now")

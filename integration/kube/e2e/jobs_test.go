@@ -251,10 +251,8 @@ func TestJobsGuideCommands(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
 	p := openDocPage(t, "docs/guides/jobs.md", "## In Kubernetes\n", "\n## ")
-	_, manifest, _ := strings.Cut(p.text, "```yaml\n")
-	manifest, _, _ = strings.Cut(manifest, "```")
-	manifest = strings.NewReplacer("image: busybox", "image: slimfaas/demo-function:dev", "command: [echo, hello]",
-		"command: [/demo-function, echo, hello]").Replace(manifest)
+	manifest := strings.NewReplacer("image: busybox", "image: slimfaas/demo-function:dev", "command: [echo, hello]",
+		"command: [/demo-function, echo, hello]").Replace(p.findBlock(t, "kind: CronJob"))
 	file := filepath.Join(t.TempDir(), "greet.yaml")
 	if err := os.WriteFile(file, []byte(manifest), 0o600); err != nil {
 		t.Fatal(err)
@@ -273,8 +271,8 @@ func TestJobsGuideCommands(t *testing.T) {
 	})
 	p.placeholders = strings.NewReplacer("http://<node>:30021", publicURL(), "<that id>", id)
 	p.waitForOutput(t, `curl "http://<node>:30021/job/greet/<that id>?wait=30s"`, `"State":"Succeeded"`)
-	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo logs greet", "hello world")
-	if out := p.runCommand(t, "bin/slimfaas -n slimfaas-demo run greet world --logs"); out != "hello world\n" {
+	p.waitForOutput(t, "slimfaas -n slimfaas-demo logs greet", "hello world")
+	if out := p.runCommand(t, "slimfaas -n slimfaas-demo run greet world --logs"); out != "hello world\n" {
 		t.Errorf("the command printed %q", out)
 	}
 	p.checkAllCovered(t)

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -188,16 +189,19 @@ func (op *operator) runShell(command string) string {
 	return out
 }
 
-// findBlock returns the first code block of a page that contains a text.
+var codeBlockPattern = regexp.MustCompile("(?ms)^```(\\w*)[^\n]*\n(.*?)^```$")
+
+// findBlock returns the first sh or yaml code block of a page that contains a text.
 func (op *operator) findBlock(page, substring string) string {
 	op.t.Helper()
 	text, err := os.ReadFile(filepath.Join(op.repoRoot, page))
 	if err != nil {
 		op.t.Fatal(err)
 	}
-	for block := range strings.SplitSeq(string(text), "\n\n") {
-		if strings.HasPrefix(block, "    ") && strings.Contains(block, substring) {
-			return strings.ReplaceAll("\n"+block, "\n    ", "\n")[1:]
+	for _, match := range codeBlockPattern.FindAllStringSubmatch(string(text), -1) {
+		language, block := match[1], match[2]
+		if (language == "sh" || language == "yaml") && strings.Contains(block, substring) {
+			return block
 		}
 	}
 	op.t.Fatalf("%s has no block with %q", page, substring)
