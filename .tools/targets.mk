@@ -30,13 +30,16 @@ bin/tools/golangci-lint: .tools/lint/go.mod
 
 protobuf: bin/tools/buf bin/tools/protoc-gen-go
 	@cd shared && PATH=$(CURDIR)/bin/tools:$$PATH ../bin/tools/buf generate
-docs: ## generate the reference pages from the code
+docs: docs-api ## generate the reference pages from the code
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
 	  printf '\n## slimfaas, all in one container\n\nThe all-in-one image also reads all the settings above.\n\n'; \
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
+.PHONY: docs-api
+docs-api: ## generate the OpenAPI document, the HTTP API reference and the page of problem types
+	@(cd edge && go run . surface) | (cd integration && go run ./openapi/generate ..)
 tidy: ## run go mod tidy in each module
 	@.tools/modules.sh tidy
 pins: ## pin the modules to each other at HEAD for `go install`; a workflow runs this after a merge
