@@ -24,6 +24,13 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 			fields[f.key] = healthFieldAsJSON(f.key, f.value)
 		}
 	}
+	if n.get("command") != nil { // the command runs once the port is open, so the rest is a TCP check
+		delete(fields, "command")
+		for _, key := range keysExcludedByCommand {
+			delete(fields, key) // readHealthCommand reports them
+		}
+		fields["tcp"] = true
+	}
 	// The parser for the annotation's JSON also validates the section and fills in the defaults.
 	health, problems := function.ReadHealth(fields)
 	for _, p := range problems {
@@ -38,6 +45,28 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 		b.addProblem(valueNode, keyPath+"."+p.Key, "must be %s, found %s", p.Want, foundText)
 	}
 	return health
+}
+
+// keysExcludedByCommand are the keys of `health:` that select another kind of check than `command`.
+var keysExcludedByCommand = []string{"path", "headers", "contains", "port", "tcp", "none"}
+
+// readHealthCommand returns `health.command` of the function whose YAML node is n, or nil if it has none.
+func (b *manifestBuilder) readHealthCommand(n *node, keyPath string) []string {
+	healthNode := n.get("health")
+	commandNode := healthNode.get("command")
+	if commandNode == nil {
+		return nil
+	}
+	for _, key := range keysExcludedByCommand {
+		if other := healthNode.get(key); other != nil {
+			b.addProblem(other, keyPath+"."+key, "cannot be combined with health.command: remove one of the two")
+		}
+	}
+	command := b.readCommand(commandNode, keyPath+".command")
+	if len(command) == 0 {
+		b.addProblem(commandNode, keyPath+".command", "must be a command, as in [pg_isready, -p, \"{port}\"]")
+	}
+	return command
 }
 
 // healthFieldAsJSON converts a field of `health:` to the type that it would have in the annotation's JSON. The parsed

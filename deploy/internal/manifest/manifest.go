@@ -89,6 +89,9 @@ type Function struct {
 	Annotations map[string]string `json:"Annotations"`
 	Environment map[string]string `json:"Environment"`
 	Health      function.Health   `json:"Health"`
+	// HealthCommand, if set, must exit with status 0 for a replica to be ready, once its port is open. It is not part
+	// of Health, which annotations can set, because an annotation must never make SlimFaas run a command.
+	HealthCommand []string `json:"HealthCommand,omitempty"`
 	// Guessed refers only to Health. It is true if no health check is configured, so that Health holds the
 	// default, which guesses that the function serves /health.
 	Guessed  bool     `json:"Guessed"`

@@ -71,7 +71,7 @@ var root = object(map[string]*shape{
 		"environment": stringMap, "environmentFile": stringValue,
 		"health": object(map[string]*shape{
 			"path": stringValue, "headers": stringMap, "contains": stringValue, "port": stringValue, "tcp": stringValue,
-			"none":             stringValue,
+			"none": stringValue, "command": stringOrList,
 			"successThreshold": stringValue, "periodSeconds": stringValue, "timeoutSeconds": stringValue,
 			"startupTimeoutSeconds": stringValue,
 		}),

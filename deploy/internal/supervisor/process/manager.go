@@ -92,6 +92,8 @@ type Spec struct {
 	// OpenStdin gives the process a stdin that stays open and silent, instead of /dev/null.
 	// File watchers such as esbuild and Tailwind exit when their stdin reaches EOF.
 	OpenStdin bool
+	// NoLog keeps the output only in memory, for a short command that runs often.
+	NoLog bool
 }
 
 // Process is one started child.
@@ -179,7 +181,7 @@ func (m *Manager) Start(spec Spec) (*Process, error) {
 		closeStdin()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	m.processGoroutines.Go(func() { m.captureOutput(p, readEnd, spec.OutputTailBytes) })
+	m.processGoroutines.Go(func() { m.captureOutput(p, readEnd, spec) })
 	m.processGoroutines.Go(func() {
 		defer closeStdin()
 		// supervise waits until p exits or is asked to stop, and then shuts down p and its descendants.

@@ -18,12 +18,17 @@ const (
 	maxLogFiles = 3
 )
 
-// captureOutput copies the output of p to its log, and keeps the last tailBytes bytes in p.outputTail. If
+// captureOutput copies the output of p to its log, and keeps the end of it in p.outputTail. If
 // Options.Output is set, the output goes only there. It reads until the pipe is closed, or until shortly
 // after p and its descendants have exited.
-func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
+func (m *Manager) captureOutput(p *Process, pipe *os.File, spec Spec) {
 	defer close(p.outputDone)
 	defer pipe.Close()
+	p.outputTail.setLimit(spec.OutputTailBytes)
+	if spec.NoLog {
+		m.readUntilExit(p, pipe, func() { _, _ = io.Copy(&p.outputTail, pipe) })
+		return
+	}
 	if m.opts.Output != nil {
 		m.forwardOutput(p, pipe)
 		return
@@ -31,7 +36,6 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 	log := m.openLog(p.Name)
 	defer m.closeLog(log)
 	log.writeLifecycleLine("started, pid %d", p.PID)
-	p.outputTail.setLimit(tailBytes)
 	m.readUntilExit(p, pipe, func() {
 		_, _ = io.Copy(io.MultiWriter(log, &p.outputTail), pipe) // a full disk must not stop a process
 	})

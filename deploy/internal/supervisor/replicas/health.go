@@ -38,6 +38,8 @@ type healthState struct {
 	consecutiveSuccesses    int
 	consecutiveFailures     int
 
+	lastCommandAt time.Time // start of the last run of health.command
+
 	// These are used only while usesDefaultPath is set.
 	lastHTTPProbeAt time.Time                // start of the last HTTP probe
 	protocolByPort  map[int]protocolEvidence // whether each probed port speaks HTTP/1

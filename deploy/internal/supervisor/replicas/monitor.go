@@ -152,6 +152,9 @@ func (m *monitor) run() monitorResult {
 
 // isReadyWithoutProbe reports whether a listening socket is enough to consider the process ready.
 func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
+	if m.usesHealthCommand(now) {
+		return false
+	}
 	// A check without a Path only connects. That adds nothing once the socket is known, unless the check has
 	// its own Port or the socket belongs to a forwarder.
 	return m.health.check.None || m.listeners != nil && m.candidateSocket.Port == 0 &&

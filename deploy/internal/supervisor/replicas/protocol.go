@@ -132,6 +132,9 @@ func (m *monitor) needsForwarderProbe() bool {
 // newProbe returns a function that runs the next health check against an address. It may be called from
 // another goroutine.
 func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Context) error {
+	if m.usesHealthCommand(now) {
+		return m.newCommandProbe(now, port)
+	}
 	if m.needsForwarderProbe() {
 		// The probe succeeds if the forwarder keeps the connection open for minConnectionLifetime.
 		return func(ctx context.Context) error {
@@ -209,7 +212,7 @@ func (m *monitor) undoNonHTTPDetection() {
 func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
 	if h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP()) ||
-		m.needsForwarderProbe() {
+		m.needsForwarderProbe() || len(m.workload.fn.HealthCommand) > 0 {
 		return nil
 	}
 	conf := h.check

@@ -241,7 +241,10 @@ func (f *Fleet) monitorDebugReplica(w *workload, r *replica) {
 	f.updateReplica(w, r, func(status *wire.LocalReplica) {
 		*status = wire.LocalReplica{
 			Name: r.name, Instance: "debug", Host: u.Hostname(), Port: port,
-			State: wire.LocalStarting, Health: &w.fn.Health,
+			State: wire.LocalStarting,
+		}
+		if len(w.fn.HealthCommand) == 0 {
+			status.Health = &w.fn.Health
 		}
 	})
 	m := f.newMonitor(w, r, time.Now())
