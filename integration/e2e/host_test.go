@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"testing"
 
@@ -59,6 +60,54 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 			url = fmt.Sprintf("http://%s:%d", externalIP, c.Ports()["edge-0"]["public"])
 			expectGetStatus("app.example.com", "/admin/x", 404)
 			expectGetStatus("app.example.com", "/adm", 200)
+		}
+	})
+}
+
+// The requests alternate on one connection and repeat, so that neither the fast path nor the event loop may reuse the
+// function that an earlier request selected.
+func TestPathsUnderAHostSelectTheFunction(t *testing.T) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "shop-web", Annotations: map[string]string{"Host": "paths.example.com"}},
+		{Name: "shop-api", Annotations: map[string]string{"Host": "paths.example.com/api,api-only.example.com/api"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
+		client := &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}}
+		defer client.CloseIdleConnections()
+		for _, step := range []struct{ host, path, function string }{
+			{"paths.example.com", "/api/a?x=1", "shop-api"}, {"paths.example.com", "/apiary", "shop-web"},
+			{"paths.example.com", "/api", "shop-api"}, {"paths.example.com", "/api/../b", "shop-web"},
+			{"paths.example.com", "//API/c", "shop-api"}, {"paths.example.com", "/?/api", "shop-web"},
+			{"api-only.example.com", "/api/d", "shop-api"}, {"api-only.example.com", "/", ""},
+			{"api-only.example.com", "/function/shop-web/", ""},
+		} {
+			const repeats = 20
+			wantStatus, countBefore := http.StatusNotFound, 0
+			if step.function != "" {
+				wantStatus, countBefore = http.StatusOK, len(rec.Requests(t, step.function))
+			}
+			for range repeats {
+				req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.URL(0)+step.path, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				req.Host = step.host
+				res, err := client.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				_, _ = io.Copy(io.Discard, res.Body)
+				_ = res.Body.Close()
+				if res.StatusCode != wantStatus {
+					t.Fatalf("%s%s: %d, want %d", step.host, step.path, res.StatusCode, wantStatus)
+				}
+			}
+			if step.function == "" {
+				continue
+			}
+			requests := rec.Requests(t, step.function)[countBefore:]
+			if len(requests) != repeats || requests[repeats-1].URI != step.path {
+				t.Errorf("%s%s: %s got %+v", step.host, step.path, step.function, requests)
+			}
 		}
 	})
 }

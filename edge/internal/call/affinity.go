@@ -14,7 +14,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -43,12 +42,14 @@ func replicaToken(f *replica.Function, r *replica.Replica) string {
 type affinity struct {
 	mode         string // "cookie", "header", or "client" for affinity by IP address
 	headerName   string // the header that carries the session ID, in mode "header"
+	cookieName   string // in mode "cookie"
 	replicaToken string // as sent by the caller; may be empty
 }
 
 // parseAffinity reads the caller's token, and returns nil if the function has no session affinity. It strips
 // a token from the header value, because the token is not meant for the application.
-func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
+func parseAffinity(r *http.Request, info *httpapi.RequestInfo) *affinity {
+	spec := info.Function.Spec()
 	if spec.SessionAffinity == "" {
 		return nil
 	}
@@ -56,7 +57,8 @@ func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 	a := &affinity{mode: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
 	switch kind {
 	case "cookie":
-		if cookie, err := r.Cookie(affinityCookie); err == nil {
+		a.cookieName = affinityCookieName(r, info)
+		if cookie, err := r.Cookie(a.cookieName); err == nil {
 			a.replicaToken = cookie.Value
 		}
 	case "header":
@@ -67,6 +69,15 @@ func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 		}
 	}
 	return a
+}
+
+// affinityCookieName returns the name of the affinity cookie. Functions that are told apart by a path under one host
+// name, or by a port, share the browser's cookies for /, so each of them needs a name of its own.
+func affinityCookieName(r *http.Request, info *httpapi.RequestInfo) string {
+	if spec := info.Function.Spec(); info.RoutedByHost && (len(spec.HostPaths) > 0 || !spec.OwnsHost(r.Host)) {
+		return affinityCookie + "-" + info.Function.Name()
+	}
+	return affinityCookie
 }
 
 // pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
@@ -144,7 +155,7 @@ func (a *affinity) responseHook(r *http.Request, info *httpapi.RequestInfo) func
 			return
 		}
 		cookie := http.Cookie{ //nolint:gosec // a Secure cookie would not be sent back over plain HTTP
-			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, info.ForwardedPrefix()), HttpOnly: true,
+			Name: a.cookieName, Value: token, Path: header.JoinPrefix(proxyPrefix, info.ForwardedPrefix()), HttpOnly: true,
 			Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
 		}
 		responseHeader["Set-Cookie"] = append(responseHeader["Set-Cookie"], cookie.String())

@@ -34,10 +34,29 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 			Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaTrustedProxy: c.viaTrustedProxy},
 		}
 		response := http.Header{}
-		(&affinity{mode: "cookie"}).responseHook(r, info)(f.Replicas()[0], response)
+		(&affinity{mode: "cookie", cookieName: affinityCookieName(r, info)}).responseHook(r, info)(f.Replicas()[0], response)
 		cookies := (&http.Response{Header: response}).Cookies()
 		if len(cookies) != 1 || cookies[0].Path != c.want {
 			t.Errorf("by a trusted proxy %v: %v, want the path %s", c.viaTrustedProxy, response, c.want)
+		}
+	}
+}
+
+func TestFunctionsUnderOneHostHaveTheirOwnAffinityCookies(t *testing.T) {
+	t.Parallel()
+	functions := replica.NewSet(load.NewTracker())
+	for _, c := range []struct{ name, host, want string }{
+		{"web", "shop.example.com", "slimfaas-replica"},
+		{"api", "shop.example.com/api", "slimfaas-replica-api"},
+		{"by-port", "", "slimfaas-replica-by-port"},
+	} {
+		spec, _ := function.Parse(c.name, map[string]string{function.AnnotationHost: c.host})
+		functions.Apply(&wire.FunctionRecord{Name: c.name}, &spec)
+		f, _ := functions.Get(c.name)
+		info := &httpapi.RequestInfo{Route: route.ParseForHost(c.name, "/api"), Function: f}
+		r := httptest.NewRequest(http.MethodGet, "http://shop.example.com/api", nil)
+		if got := affinityCookieName(r, info); got != c.want {
+			t.Errorf("%s uses the cookie %s, want %s", c.name, got, c.want)
 		}
 	}
 }

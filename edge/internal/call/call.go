@@ -70,7 +70,7 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 	}
 	var lease *replica.Lease
 	var ok bool
-	sessionAffinity := parseAffinity(r, info.Function.Spec())
+	sessionAffinity := parseAffinity(r, info)
 	if sessionAffinity == nil {
 		lease, ok = wake.TryAcquire(info.Function)
 	} else {
@@ -155,7 +155,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 			writeWaitingPage: func(w http.ResponseWriter) { h.writeWaitingPage(w, info) },
 		}
 	}
-	sessionAffinity := parseAffinity(r, info.Function.Spec())
+	sessionAffinity := parseAffinity(r, info)
 	if lease, ok := sessionAffinity.leaseReplica(r.Context(), info, policy.maxWait); ok {
 		h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
 		return

@@ -55,7 +55,6 @@ func settingsOf(spec *function.Specification, now time.Time) functionSettings {
 		ReplicasMin:                spec.ReplicasMin,
 		ReplicasAtStart:            spec.ReplicasAtStart,
 		DependsOn:                  spec.DependsOn,
-		Hosts:                      spec.Hosts,
 		Port:                       spec.Port,
 		Private:                    spec.DefaultVisibility == function.Private,
 		RequireKey:                 spec.RequireKey,
@@ -67,6 +66,9 @@ func settingsOf(spec *function.Specification, now time.Time) functionSettings {
 		AsyncConcurrencyPerReplica: spec.NumberParallelRequestPerPod,
 		SyncConcurrency:            spec.NumberParallelRequestSync,
 		SyncConcurrencyPerReplica:  spec.NumberParallelRequestPerPodSync,
+	}
+	for _, entry := range spec.HostEntries() {
+		settings.Hosts = append(settings.Hosts, entry.String())
 	}
 	if spec.Scale != nil {
 		settings.ReplicasMax = spec.Scale.ReplicaMax

@@ -95,13 +95,13 @@ func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	return shouldReject
 }
 
-// functionForHost returns the name of the function that owns the request's host name (SlimFaas/Host), or "". Host
-// names do not route to functions on the internal listener.
+// functionForHost returns the name of the function that owns the request's host name and path (SlimFaas/Host), or "".
+// Host names do not route to functions on the internal listener.
 func (a *API) functionForHost(r *http.Request, identity *callerIdentity, onInternalListener bool) string {
 	if onInternalListener || identity.isEdgeHost {
 		return ""
 	}
-	name, _ := a.Functions.FunctionNameForHost(r.Host)
+	name, _ := a.Functions.FunctionNameForHost(r.Host, route.PathOf(r.RequestURI))
 	if name != "" && a.StrictOrigins && a.isListedInOwnHosts(name, r.Host) {
 		return ""
 	}

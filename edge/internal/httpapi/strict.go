@@ -187,7 +187,7 @@ func (a *API) refuseUnknownLocalhostName(
 // unknownHostHint returns advice for the user on how to make an unknown host name work.
 func (a *API) unknownHostHint(name string) string {
 	for _, parentDomain, ok := strings.Cut(name, "."); ok; _, parentDomain, ok = strings.Cut(parentDomain, ".") {
-		if owner, isClaimed := a.Functions.FunctionNameForHost(parentDomain); isClaimed {
+		if owner, isClaimed := a.Functions.FunctionNameForHost(parentDomain, "/"); isClaimed && owner != replica.NoFunction {
 			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parentDomain + `".`
 		}
 	}

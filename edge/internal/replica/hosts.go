@@ -1,14 +1,20 @@
 package replica
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// FunctionNameForHost returns the name of the function that owns a host name. A port in host is ignored.
-func (s *Set) FunctionNameForHost(host string) (name string, ok bool) {
+// NoFunction stands for the owner of a path that no function has claimed, under a host name that functions use. It
+// is not a valid function name, so such a request gets 404 and does not reach the edge's own routes.
+const NoFunction = "/"
+
+// FunctionNameForHost returns the name of the function that owns a raw request path under a host name, or NoFunction.
+// It returns false if no function uses the host name. A port in host is ignored.
+func (s *Set) FunctionNameForHost(host, path string) (name string, ok bool) {
 	loadTable := s.hostIndex.Load()
 	if loadTable == nil {
 		return "", false
@@ -17,22 +23,39 @@ func (s *Set) FunctionNameForHost(host string) (name string, ok bool) {
 	if hosts == nil {
 		return "", false
 	}
-	return hosts.find(function.NormalizeHost(host))
-}
-
-// hostTable maps host names to function names. Wildcards are keyed by what follows the star, such as
-// ".example.com".
-type hostTable struct{ exact, wildcard map[string]string }
-
-// find returns the function for host, preferring an exact match and then the longest wildcard.
-func (h *hostTable) find(host string) (name string, ok bool) {
-	name, ok = h.exact[host]
-	for i := 1; len(h.wildcard) > 0 && !ok && i < len(host); i++ {
-		if host[i] == '.' {
-			name, ok = h.wildcard[host[i:]]
+	routes := hosts.find(function.NormalizeHost(host))
+	if len(routes) == 0 {
+		return "", false
+	}
+	if routes[0].prefix == "" { // one function has the whole host
+		return routes[0].function, true
+	}
+	path = function.NormalizePath(path)
+	for _, r := range routes {
+		if function.HasPathPrefix(path, r.prefix) {
+			return r.function, true
 		}
 	}
-	return name, ok
+	return NoFunction, true
+}
+
+// hostTable maps host names to their routes, longest prefix first. Wildcards are keyed by what follows the star, such
+// as ".example.com".
+type hostTable struct{ exact, wildcard map[string][]hostRoute }
+
+// hostRoute sends the paths under a normalized prefix to a function. The empty prefix matches all paths.
+type hostRoute struct{ prefix, function string }
+
+// find returns the routes for host, preferring an exact match and then the longest wildcard. The routes of different
+// patterns are never combined, because they may belong to different namespaces.
+func (h *hostTable) find(host string) []hostRoute {
+	routes := h.exact[host]
+	for i := 1; len(h.wildcard) > 0 && routes == nil && i < len(host); i++ {
+		if host[i] == '.' {
+			routes = h.wildcard[host[i:]]
+		}
+	}
+	return routes
 }
 
 // invalidateHostIndex makes the next lookup rebuild the index. Building lazily avoids a rebuild per record
@@ -42,17 +65,22 @@ func (s *Set) invalidateHostIndex() {
 	s.hostIndex.Store(&loadTable)
 }
 
-// buildHostTable indexes the host names. If two functions claim the same one, the first by name wins.
+// buildHostTable indexes the host names. If two functions claim the same name and path, the first by name wins.
 func (s *Set) buildHostTable() *hostTable {
-	table := &hostTable{exact: map[string]string{}, wildcard: map[string]string{}}
+	table := &hostTable{exact: map[string][]hostRoute{}, wildcard: map[string][]hostRoute{}}
 	for _, f := range s.All() {
-		for _, host := range f.Spec().Hosts {
-			functionByHost := table.exact
+		for _, entry := range f.Spec().HostEntries() {
+			host, prefix := entry.Host, entry.Path
+			routesByHost := table.exact
 			if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
-				functionByHost, host = table.wildcard, suffix
+				routesByHost, host = table.wildcard, suffix
 			}
-			if _, taken := functionByHost[host]; !taken {
-				functionByHost[host] = f.name
+			// Descending order puts each prefix before the shorter ones that it starts with.
+			i, taken := slices.BinarySearchFunc(routesByHost[host], prefix, func(r hostRoute, prefix string) int {
+				return strings.Compare(prefix, r.prefix)
+			})
+			if !taken {
+				routesByHost[host] = slices.Insert(routesByHost[host], i, hostRoute{prefix, f.name})
 			}
 		}
 	}

@@ -415,7 +415,7 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	}
 	checkOwner := func(host, name string) {
 		t.Helper()
-		if got, ok := s.FunctionNameForHost(host); got != name || ok != (name != "") {
+		if got, ok := s.FunctionNameForHost(host, "/"); got != name || ok != (name != "") {
 			t.Errorf("ByHost(%s) = %q, %v; want %q", host, got, ok, name)
 		}
 	}

@@ -134,7 +134,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 		s.eventIndex.update(f, f.snapshot.Load(), nil)
 		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
-		if len(f.Spec().Hosts) > 0 {
+		if len(f.Spec().HostEntries()) > 0 {
 			s.invalidateHostIndex()
 		}
 		s.loads.Remove(rec.GetName())
@@ -152,7 +152,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	} else {
 		s.eventIndex.update(f, oldSnapshot, f.snapshot.Load())
 	}
-	if !slices.Equal(oldSnapshot.spec.Hosts, spec.Hosts) {
+	if !slices.Equal(oldSnapshot.spec.HostEntries(), spec.HostEntries()) {
 		s.invalidateHostIndex()
 	}
 	s.addAddresses(f.snapshot.Load())

@@ -324,6 +324,12 @@ func ParseForHost(function, target string) Route {
 	return Route{Family: Function, Name: function, Subpath: path, Query: query, HasQuery: hasQuery, RoutedByHost: true}
 }
 
+// PathOf returns the raw path of a request target, without the query.
+func PathOf(target string) string {
+	path, _, _ := strings.Cut(toOriginForm(target), "?")
+	return path
+}
+
 // ForwardedPrefix returns the part of the caller's path that precedes Subpath, for X-Forwarded-Prefix.
 func (r Route) ForwardedPrefix() string {
 	if r.RoutedByHost {

@@ -37,12 +37,12 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 			if record.GetKind() == wire.KindWorker {
 				workerRecords = append(workerRecords, record)
 			}
-			if record.GetDeleted() || !bytes.Contains(record.GetSpecification(), []byte(`"Hosts"`)) {
+			if record.GetDeleted() || !bytes.Contains(record.GetSpecification(), []byte(`"Host`)) {
 				continue // most functions have no host names, and need no decoding
 			}
 			if spec, err := function.Decode(record.GetSpecification()); err == nil {
-				for _, host := range spec.Hosts {
-					functionByHost[host] = record.GetName()
+				for _, entry := range spec.HostEntries() {
+					functionByHost[entry.String()] = record.GetName()
 				}
 			}
 		}

@@ -58,18 +58,20 @@ func (r HostRules) refusalReason(namespace, host string) string {
 	return ""
 }
 
-// assignHosts removes the host names that a function may not use, because the rules forbid it or another
-// function owns the name. Each removal becomes a warning, and the function stays reachable by its other names
-// and under /function/.
+// assignHosts removes the entries of SlimFaas/Host that a function may not use: because the rules forbid it,
+// another function owns the entry, or another namespace uses the host name. Functions under one host name share
+// cookies and an origin in browsers, so they must trust each other. Each removal becomes a warning, and the
+// function stays reachable by its other names and under /function/.
 //
-// previousOwners and the result map host names to the functions that own them. An owner keeps its name, since
-// otherwise any older function could take it. A free name goes to the oldest function that claims it.
+// previousOwners and the result map entries (host names, with or without a path) to the functions that own them.
+// An owner keeps its entry, since otherwise any older function could take it. A free entry goes to the oldest
+// function that claims it.
 func (r HostRules) assignHosts(
 	functions map[string]*Function, previousOwners map[string]string,
 ) (owners map[string]string) {
 	var claimants []*Function
 	for _, f := range functions {
-		if len(f.Spec.Hosts) > 0 {
+		if len(f.Spec.Hosts)+len(f.Spec.HostPaths) > 0 {
 			claimants = append(claimants, f)
 		}
 	}
@@ -77,33 +79,46 @@ func (r HostRules) assignHosts(
 		return cmp.Or(a.createdAt().Compare(b.createdAt()), cmp.Compare(a.Name, b.Name))
 	})
 	owners = map[string]string{}
-	retainedOwner := func(host string) string {
-		f := functions[previousOwners[host]]
-		if f == nil || !slices.Contains(f.Spec.Hosts, host) || r.refusalReason(f.Namespace, host) != "" {
-			return ""
+	namespaceByHost := map[string]string{}
+	// tryAssign gives an entry to f, or returns the reason why f cannot have it.
+	tryAssign := func(f *Function, entry function.HostPath) (reason string) {
+		host := entry.Host
+		if reason := r.refusalReason(f.Namespace, host); reason != "" {
+			return reason
 		}
-		return f.Name
+		if owner := cmp.Or(owners[entry.String()], f.Name); owner != f.Name {
+			return "it belongs to " + owner + ", which had it first"
+		}
+		if namespace, isUsed := namespaceByHost[host]; isUsed && namespace != f.Namespace {
+			return "the namespace " + namespace + " uses " + host + ", and functions that share a host must be in one namespace"
+		}
+		owners[entry.String()], namespaceByHost[host] = f.Name, f.Namespace
+		return ""
 	}
 	for _, f := range claimants {
-		var keptHosts, warnings []string
-		for _, host := range f.Spec.Hosts {
-			reason := r.refusalReason(f.Namespace, host)
-			if owner := cmp.Or(retainedOwner(host), owners[host], f.Name); reason == "" && owner != f.Name {
-				reason = "it belongs to " + owner + ", which had it first"
+		for _, entry := range f.Spec.HostEntries() {
+			if previousOwners[entry.String()] == f.Name {
+				tryAssign(f, entry) // a refusal is reported below
 			}
+		}
+	}
+	for _, f := range claimants {
+		var keptEntries []function.HostPath
+		var warnings []string
+		for _, entry := range f.Spec.HostEntries() {
+			reason := tryAssign(f, entry)
 			if reason != "" {
 				warnings = append(warnings,
-					fmt.Sprintf("%s: the name %q is ignored: %s", function.AnnotationHost, host, reason))
+					fmt.Sprintf("%s: the name %q is ignored: %s", function.AnnotationHost, entry, reason))
 				continue
 			}
-			owners[host] = f.Name
-			keptHosts = append(keptHosts, host)
+			keptEntries = append(keptEntries, entry)
 		}
 		if len(warnings) == 0 {
 			continue
 		}
 		updated, spec := *f, *f.Spec
-		spec.Hosts = keptHosts
+		spec.SetHostEntries(keptEntries)
 		updated.Spec, updated.Warnings = &spec, append(slices.Clone(f.Warnings), warnings...)
 		functions[f.Name] = &updated
 	}

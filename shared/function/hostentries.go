@@ -1,0 +1,26 @@
+package function
+
+// HostEntries returns all entries of SlimFaas/Host: Hosts, with an empty path, followed by HostPaths.
+func (s *Specification) HostEntries() []HostPath {
+	var entries []HostPath
+	for _, host := range s.Hosts {
+		entries = append(entries, HostPath{Host: host})
+	}
+	return append(entries, s.HostPaths...)
+}
+
+// SetHostEntries is the inverse of HostEntries: it replaces Hosts and HostPaths.
+func (s *Specification) SetHostEntries(entries []HostPath) {
+	s.Hosts, s.HostPaths = nil, nil
+	for _, entry := range entries {
+		if entry.Path == "" {
+			s.Hosts = append(s.Hosts, entry.Host)
+		} else {
+			s.HostPaths = append(s.HostPaths, entry)
+		}
+	}
+}
+
+// HasPathPrefix reports whether path starts with the whole segments of prefix. Both must be normalized with
+// NormalizePath. An empty prefix matches every path.
+func HasPathPrefix(path, prefix string) bool { return isUnderPath(path, prefix) }
