@@ -13,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/secret"
@@ -40,6 +41,7 @@ type orchestratorConfig struct {
 	ProcessSocket  string   `env:"PROCESS_SOCKET" doc:"Path of the local supervisor's Unix socket. Required for the process orchestrator. For the docker orchestrator, it defaults to docker-driver's socket in SCALER_DOCKER_DIR."`
 	Namespaces     []string `env:"NAMESPACES" alias:"SlimFaas__Namespace" doc:"Comma-separated Kubernetes namespaces to watch for functions, or * for all. If empty, the scaler's own namespace. With more than one, functions are named name.namespace. For docker-driver, the value of the SlimFaas/Namespace label to match (default if empty)."`
 	Hosts          []string `env:"HOSTS" doc:"Host names (SlimFaas/Host) that each namespace may use for its functions, as comma-separated namespace=host pairs, such as team-a=*.a.example.com,team-b=shop.example.com. A listed namespace may use only its own names. Other namespaces may use any unlisted name; the first to claim a name keeps it."`
+	ServicePorts   []string `env:"SERVICE_PORTS" doc:"Edge ports that the scaler allocates for Kubernetes Services with the SlimFaas/TargetFunction annotation, as comma-separated ports and ranges, such as 21000-21999. SlimFaas/Listen cannot claim them. If empty, no Service is served."`
 	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Allow replicas and job runs to use the private functions, jobs and data of every namespace, and to publish events to all namespaces."`
 	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace that the scaler runs in, which holds its Lease and the other SlimFaas pods. If empty, the pod's namespace, or else the kubeconfig's."`
 	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Job definitions as JSON, for jobs that are not defined by a CronJob or a container (docs/guides/jobs.md). On Docker, set it on docker-driver."`
@@ -83,6 +85,10 @@ func (c *config) appOptions() (options app.Options, err error) {
 	options.HostRules, err = workload.ParseHostRules(c.Orchestrator.Hosts)
 	if err != nil {
 		return options, fmt.Errorf("%sHOSTS: %w", envPrefix, err)
+	}
+	options.ServicePorts, err = function.ParsePortRanges(c.Orchestrator.ServicePorts)
+	if err != nil {
+		return options, fmt.Errorf("%sSERVICE_PORTS: %w", envPrefix, err)
 	}
 	options.NamespacesTrustEachOther = c.Orchestrator.TrustEachOther
 	if options.Name == "" {

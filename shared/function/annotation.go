@@ -86,6 +86,7 @@ var (
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
 		AnnotationAllowVolumeDeletion,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
+		AnnotationListen, AnnotationTCPAllowFrom, AnnotationTCPWakeOnData, AnnotationTCPProxyProtocol,
 	}
 	// unsupportedKeys configure durable streams in SlimFaas for .NET, which are not implemented here.
 	unsupportedKeys   = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
@@ -197,7 +198,8 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.WaitingPage = reader.boolean(AnnotationWaitingPage, false)
 	spec.NoWakePaths = reader.readNoWakePaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
-	spec.Hosts = reader.readHosts()
+	spec.Hosts, spec.HostPaths = reader.readHosts()
+	reader.readPorts(&spec)
 	spec.OwnHosts = reader.readOwnHosts()
 	spec.CorsAllowOrigin = strings.Join(reader.stringList(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = reader.boolean(AnnotationPreserveHost, false)
@@ -209,8 +211,8 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 			AnnotationFixPaths, AnnotationKeepPrefix)
 	}
 	spec.AsyncPaths, spec.AsyncStatuses = reader.readAsyncPaths()
-	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
-		reader.diag.addWarning("%s applies only to calls by host name, and the function has none (%s)",
+	if len(spec.AsyncPaths) > 0 && !spec.hasOwnHTTPAddress() {
+		reader.diag.addWarning("%s applies only to calls by host name, and the function has none (%s) and no HTTP port",
 			AnnotationAsyncPaths, AnnotationHost)
 	}
 	spec.AsyncExcept = reader.readFilters(AnnotationAsyncExcept)

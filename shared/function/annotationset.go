@@ -170,14 +170,14 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	}
 }
 
-// readHosts reads SlimFaas/Host and returns the names in lower case. Invalid names are skipped with a
-// warning.
-func (a annotationSet) readHosts() []string {
-	var hosts []string
+// readHosts reads SlimFaas/Host and returns the whole hosts and the paths under hosts, in lower case. Invalid
+// entries are skipped with a warning.
+func (a annotationSet) readHosts() (hosts []string, paths []HostPath) {
 	for _, item := range a.stringList(AnnotationHost) {
-		host, ok := typed.Host(item)
+		entry, ok := parseHostPath(item)
+		host := entry.Host
 		if !ok {
-			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com")
+			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com, optionally with a literal path")
 			continue
 		}
 		if IsReservedHost(host) {
@@ -185,11 +185,14 @@ func (a annotationSet) readHosts() []string {
 				"a fully qualified host name, not an IP address, a single label or a cluster name (*.svc, *.cluster.local)")
 			continue
 		}
-		if !slices.Contains(hosts, host) {
+		switch {
+		case entry.Path == "" && !slices.Contains(hosts, host):
 			hosts = append(hosts, host)
+		case entry.Path != "" && !slices.Contains(paths, entry):
+			paths = append(paths, entry)
 		}
 	}
-	return hosts
+	return hosts, paths
 }
 
 // readOwnHosts reads SlimFaas/OwnHosts, which lists host names of the edge (the proxy) itself, under which

@@ -25,16 +25,50 @@ func ParseOwnHost(text string) (host string, ok bool) {
 	return host, ok && !strings.HasPrefix(host, "*")
 }
 
+// HostPath is a path prefix under a host name, as in shop.example.com/api.
+type HostPath struct {
+	Host string `json:"Host"` // in lower case; may be a wildcard
+	Path string `json:"Path"` // normalized with NormalizePath, without a trailing slash, as in "api/v1"
+}
+
+// String formats the entry as in SlimFaas/Host.
+func (h HostPath) String() string {
+	if h.Path == "" {
+		return h.Host
+	}
+	return h.Host + "/" + h.Path
+}
+
+// parseHostPath parses an entry of SlimFaas/Host. The path is empty if the entry claims the whole host.
+func parseHostPath(item string) (HostPath, bool) {
+	item = typed.Unquote(item)
+	hostStart := 0
+	if i := strings.Index(item, "://"); i >= 0 {
+		hostStart = i + len("://")
+	}
+	hostText, path, _ := strings.Cut(item[hostStart:], "/")
+	host, ok := typed.Host(item[:hostStart] + hostText)
+	if path == "" {
+		return HostPath{Host: host}, ok
+	}
+	// A path that is a pattern, or that servers read in different ways, must not claim more than it seems to.
+	path = strings.TrimSuffix(path, "/")
+	for segment := range strings.SplitSeq(path, "/") {
+		ok = ok && strings.Trim(segment, ".") != "" && !strings.ContainsAny(segment, "%;") && isLiteralSegment(segment)
+	}
+	return HostPath{Host: host, Path: NormalizePath(path)}, ok
+}
+
 // OwnsHost reports whether a Host header matches one of the function's own host names, which are listed in
-// SlimFaas/Host. Despite the similar name, it does not consult SlimFaas/OwnHosts.
+// SlimFaas/Host with or without a path. Despite the similar name, it does not consult SlimFaas/OwnHosts.
 func (s *Specification) OwnsHost(host string) bool {
-	if len(s.Hosts) == 0 {
+	if len(s.Hosts) == 0 && len(s.HostPaths) == 0 {
 		return false
 	}
 	host = NormalizeHost(host)
-	return slices.ContainsFunc(s.Hosts, func(pattern string) bool {
-		return pattern == host || WildcardMatchesHost(pattern, host)
-	})
+	matches := func(pattern string) bool { return pattern == host || WildcardMatchesHost(pattern, host) }
+	return slices.ContainsFunc(s.Hosts, matches) ||
+		slices.ContainsFunc(s.HostPaths, func(entry HostPath) bool { return matches(entry.Host) })
 }
 
 // WildcardMatchesHost reports whether a wildcard such as *.example.com matches host, which may itself be a wildcard.

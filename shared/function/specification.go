@@ -51,6 +51,16 @@ type Specification struct {
 	// Hosts (extension) are lower-case host names whose requests are routed to the function, at the root
 	// path.
 	Hosts []string `json:"Hosts,omitempty"`
+	// HostPaths (extension) are the entries of SlimFaas/Host that have a path. They are kept apart from Hosts,
+	// because an older edge would route the whole host to the function.
+	HostPaths []HostPath `json:"HostPaths,omitempty"`
+	// Listen (extension) lists the edge ports that the function asks for, and TCPOptions (extension) configures
+	// its TCP ports. Edges act on neither: they open the ports that the scaler grants in the function's record.
+	Listen     []ListenPort `json:"Listen,omitempty"`
+	TCPOptions []TCPOptions `json:"TCPOptions,omitempty"`
+	// TCPOnly (extension) is true if Listen has only TCP ports and SlimFaas/Host is not set. Such a function has
+	// no HTTP routes.
+	TCPOnly bool `json:"TCPOnly,omitempty"`
 	// OwnHosts (extension) are the host names under which the edge itself may be addressed for this
 	// function's routes, and CorsAllowOrigin (extension) lists the origins that may call them from a browser.
 	// They replace the edge's settings of the same names. Only an edge with EDGE_STRICT_ORIGINS reads them.

@@ -6411,7 +6411,12 @@ type FunctionRecord struct {
 	Workload string `protobuf:"bytes,33,opt,name=workload,proto3" json:"workload,omitempty"`
 	// warnings describe annotations that are ignored or suspicious, such as a misspelt name. Unlike problems, they do
 	// not stop the function. Scalers of older releases send none.
-	Warnings      []string `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// ports are the edge ports that the function has been granted. No port is granted to two functions.
+	Ports []*PortGrant `protobuf:"bytes,50,rep,name=ports,proto3" json:"ports,omitempty"`
+	// assigns_ports is set by every scaler that knows about ports. If it is not set, the record says nothing about ports,
+	// and an edge keeps those that the function had.
+	AssignsPorts  bool `protobuf:"varint,51,opt,name=assigns_ports,json=assignsPorts,proto3" json:"assigns_ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6593,6 +6598,116 @@ func (x *FunctionRecord) GetWarnings() []string {
 	return nil
 }
 
+func (x *FunctionRecord) GetPorts() []*PortGrant {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *FunctionRecord) GetAssignsPorts() bool {
+	if x != nil {
+		return x.AssignsPorts
+	}
+	return false
+}
+
+// PortGrant tells the edges to listen on a port for a function. It holds everything that they need to serve the port.
+type PortGrant struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Port        uint32                 `protobuf:"varint,1,opt,name=port,proto3" json:"port,omitempty"`
+	ReplicaPort uint32                 `protobuf:"varint,2,opt,name=replica_port,json=replicaPort,proto3" json:"replica_port,omitempty"` // 0 selects the first of Replica.ports
+	Tcp         bool                   `protobuf:"varint,3,opt,name=tcp,proto3" json:"tcp,omitempty"`                                    // raw TCP instead of HTTP
+	// service is NAME:PORT of the Kubernetes Service, in the function's namespace, for which the scaler allocated the
+	// port. It is empty for a port of SlimFaas/Listen, which an edge opens only if EDGE_LISTEN_PORTS has it.
+	Service string `protobuf:"bytes,4,opt,name=service,proto3" json:"service,omitempty"`
+	// The remaining fields apply to TCP ports. allow_from lists the CIDRs that are admitted besides internal callers.
+	AllowFrom     []string `protobuf:"bytes,5,rep,name=allow_from,json=allowFrom,proto3" json:"allow_from,omitempty"`
+	WakeOnData    bool     `protobuf:"varint,6,opt,name=wake_on_data,json=wakeOnData,proto3" json:"wake_on_data,omitempty"`        // wake the function only after the client's first byte
+	ProxyProtocol bool     `protobuf:"varint,7,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"` // send a PROXY protocol v2 header to the replica
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PortGrant) Reset() {
+	*x = PortGrant{}
+	mi := &file_slimfaas_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PortGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PortGrant) ProtoMessage() {}
+
+func (x *PortGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
+func (*PortGrant) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *PortGrant) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *PortGrant) GetReplicaPort() uint32 {
+	if x != nil {
+		return x.ReplicaPort
+	}
+	return 0
+}
+
+func (x *PortGrant) GetTcp() bool {
+	if x != nil {
+		return x.Tcp
+	}
+	return false
+}
+
+func (x *PortGrant) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *PortGrant) GetAllowFrom() []string {
+	if x != nil {
+		return x.AllowFrom
+	}
+	return nil
+}
+
+func (x *PortGrant) GetWakeOnData() bool {
+	if x != nil {
+		return x.WakeOnData
+	}
+	return false
+}
+
+func (x *PortGrant) GetProxyProtocol() bool {
+	if x != nil {
+		return x.ProxyProtocol
+	}
+	return false
+}
+
 type Replica struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6616,7 +6731,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6743,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6756,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Replica) GetName() string {
@@ -6732,7 +6847,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6859,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6872,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -6787,7 +6902,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +6914,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +6927,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -6869,7 +6984,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +6996,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +7009,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -6962,7 +7077,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6974,7 +7089,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6987,7 +7102,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7008,7 +7123,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7020,7 +7135,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7033,7 +7148,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7068,7 +7183,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7080,7 +7195,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7093,7 +7208,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -7123,7 +7238,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7135,7 +7250,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7148,7 +7263,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -7185,7 +7300,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7197,7 +7312,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7210,7 +7325,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -7246,14 +7361,17 @@ type LoadReport struct {
 	Part        uint32                 `protobuf:"varint,6,opt,name=part,proto3" json:"part,omitempty"` // 0-based, with full
 	Parts       uint32                 `protobuf:"varint,7,opt,name=parts,proto3" json:"parts,omitempty"`
 	// An absent function is unchanged, or has no load if it is absent from all parts of a full report.
-	Functions     []*FunctionLoad `protobuf:"bytes,8,rep,name=functions,proto3" json:"functions,omitempty"`
+	Functions []*FunctionLoad `protobuf:"bytes,8,rep,name=functions,proto3" json:"functions,omitempty"`
+	// listeners replaces what the edge reported before. It is sent as soon as it changes, and in part 0 of every full
+	// report, where its absence means that the edge has no listeners.
+	Listeners     *Listeners `protobuf:"bytes,9,opt,name=listeners,proto3" json:"listeners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7265,7 +7383,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7278,7 +7396,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -7337,6 +7455,135 @@ func (x *LoadReport) GetFunctions() []*FunctionLoad {
 	return nil
 }
 
+func (x *LoadReport) GetListeners() *Listeners {
+	if x != nil {
+		return x.Listeners
+	}
+	return nil
+}
+
+// Listeners describes the ports of functions on one edge.
+type Listeners struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Open   []uint32               `protobuf:"varint,1,rep,packed,name=open,proto3" json:"open,omitempty"` // the ports on which the edge accepts connections
+	Failed []*PortError           `protobuf:"bytes,2,rep,name=failed,proto3" json:"failed,omitempty"`     // granted ports that the edge could not open; at most 64
+	// dropped has, for at most 32 ports, the last connection in 10 minutes that the edge closed without forwarding it.
+	Dropped       []*PortError `protobuf:"bytes,3,rep,name=dropped,proto3" json:"dropped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Listeners) Reset() {
+	*x = Listeners{}
+	mi := &file_slimfaas_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Listeners) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Listeners) ProtoMessage() {}
+
+func (x *Listeners) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
+func (*Listeners) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *Listeners) GetOpen() []uint32 {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *Listeners) GetFailed() []*PortError {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *Listeners) GetDropped() []*PortError {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+type PortError struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Port          uint32                 `protobuf:"varint,1,opt,name=port,proto3" json:"port,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`             // for users, with the remedy; at most 200 bytes
+	AgeMs         uint64                 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // since the connection was dropped
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PortError) Reset() {
+	*x = PortError{}
+	mi := &file_slimfaas_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PortError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PortError) ProtoMessage() {}
+
+func (x *PortError) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PortError.ProtoReflect.Descriptor instead.
+func (*PortError) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *PortError) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *PortError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *PortError) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 type FunctionLoad struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Function     string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -7368,14 +7615,17 @@ type FunctionLoad struct {
 	ParkedStillMs uint64 `protobuf:"varint,18,opt,name=parked_still_ms,json=parkedStillMs,proto3" json:"parked_still_ms,omitempty"`
 	// unreachable are the names of ready replicas that have never accepted a connection from this edge, and whose dials
 	// timed out in the last minute. An older edge lists them in full.
-	Unreachable   []string `protobuf:"bytes,19,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Unreachable []string `protobuf:"bytes,19,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// connections counts the open TCP connections, for display. As activity, they are counted like upgraded connections:
+	// in parked while they wait for a replica, and then in in_flight, streams and DrainReport.
+	Connections   uint32 `protobuf:"varint,30,opt,name=connections,proto3" json:"connections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7387,7 +7637,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7400,7 +7650,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -7536,6 +7786,13 @@ func (x *FunctionLoad) GetUnreachable() []string {
 	return nil
 }
 
+func (x *FunctionLoad) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
 // Outcomes describes how the recent calls of a function ended on one edge. An age of 0 means never.
 type Outcomes struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -7551,7 +7808,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7563,7 +7820,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7576,7 +7833,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -7631,7 +7888,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7643,7 +7900,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7656,7 +7913,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -7683,7 +7940,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +7952,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +7965,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -7737,7 +7994,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7749,7 +8006,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7762,7 +8019,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -7850,7 +8107,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7862,7 +8119,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7875,7 +8132,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -7916,7 +8173,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7928,7 +8185,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7941,7 +8198,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -7968,7 +8225,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7980,7 +8237,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7993,7 +8250,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8021,7 +8278,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8290,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8303,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -8092,7 +8349,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8361,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8117,7 +8374,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -8211,7 +8468,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8223,7 +8480,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8236,7 +8493,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -8295,7 +8552,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8564,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8577,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -8417,7 +8674,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +8686,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8699,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -8463,7 +8720,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8475,7 +8732,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8488,7 +8745,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -8512,7 +8769,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8524,7 +8781,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8537,7 +8794,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -8595,7 +8852,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8607,7 +8864,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8620,7 +8877,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -8660,7 +8917,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8929,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8942,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -8743,7 +9000,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8755,7 +9012,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8768,7 +9025,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -8809,7 +9066,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8821,7 +9078,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8834,7 +9091,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -8894,7 +9151,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8906,7 +9163,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8919,7 +9176,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -8978,7 +9235,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8990,7 +9247,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9003,7 +9260,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -9041,7 +9298,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9053,7 +9310,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9066,7 +9323,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -9544,7 +9801,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc2\x05\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x95\x06\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -9568,7 +9825,19 @@ const file_slimfaas_proto_rawDesc = "" +
 	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\x12#\n" +
 	"\rpause_subject\x18  \x01(\tR\fpauseSubject\x12\x1a\n" +
 	"\bworkload\x18! \x01(\tR\bworkload\x12\x1a\n" +
-	"\bwarnings\x18( \x03(\tR\bwarnings\"\xfa\x02\n" +
+	"\bwarnings\x18( \x03(\tR\bwarnings\x12,\n" +
+	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
+	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\"\xd6\x01\n" +
+	"\tPortGrant\x12\x12\n" +
+	"\x04port\x18\x01 \x01(\rR\x04port\x12!\n" +
+	"\freplica_port\x18\x02 \x01(\rR\vreplicaPort\x12\x10\n" +
+	"\x03tcp\x18\x03 \x01(\bR\x03tcp\x12\x18\n" +
+	"\aservice\x18\x04 \x01(\tR\aservice\x12\x1d\n" +
+	"\n" +
+	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
+	"\fwake_on_data\x18\x06 \x01(\bR\n" +
+	"wakeOnData\x12%\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -9622,7 +9891,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12RecordAnnouncement\x123\n" +
 	"\x06record\x18\x01 \x01(\v2\x1b.slimfaas.v1.FunctionRecordR\x06record\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12.\n" +
-	"\aversion\x18\x03 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\"\xeb\x01\n" +
+	"\aversion\x18\x03 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\"\xa1\x02\n" +
 	"\n" +
 	"LoadReport\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12 \n" +
@@ -9632,7 +9901,16 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x12\n" +
 	"\x04part\x18\x06 \x01(\rR\x04part\x12\x14\n" +
 	"\x05parts\x18\a \x01(\rR\x05parts\x127\n" +
-	"\tfunctions\x18\b \x03(\v2\x19.slimfaas.v1.FunctionLoadR\tfunctions\"\x8c\x05\n" +
+	"\tfunctions\x18\b \x03(\v2\x19.slimfaas.v1.FunctionLoadR\tfunctions\x124\n" +
+	"\tlisteners\x18\t \x01(\v2\x16.slimfaas.v1.ListenersR\tlisteners\"\x81\x01\n" +
+	"\tListeners\x12\x12\n" +
+	"\x04open\x18\x01 \x03(\rR\x04open\x12.\n" +
+	"\x06failed\x18\x02 \x03(\v2\x16.slimfaas.v1.PortErrorR\x06failed\x120\n" +
+	"\adropped\x18\x03 \x03(\v2\x16.slimfaas.v1.PortErrorR\adropped\"N\n" +
+	"\tPortError\x12\x12\n" +
+	"\x04port\x18\x01 \x01(\rR\x04port\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x15\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xae\x05\n" +
 	"\fFunctionLoad\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\rR\binFlight\x12\x18\n" +
@@ -9656,7 +9934,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04full\x18\x10 \x03(\tR\x04full\x121\n" +
 	"\boutcomes\x18\x11 \x01(\v2\x15.slimfaas.v1.OutcomesR\boutcomes\x12&\n" +
 	"\x0fparked_still_ms\x18\x12 \x01(\x04R\rparkedStillMs\x12 \n" +
-	"\vunreachable\x18\x13 \x03(\tR\vunreachable\"\xbd\x01\n" +
+	"\vunreachable\x18\x13 \x03(\tR\vunreachable\x12 \n" +
+	"\vconnections\x18\x1e \x01(\rR\vconnections\"\xbd\x01\n" +
 	"\bOutcomes\x12\x17\n" +
 	"\aages_ms\x18\x01 \x03(\x04R\x06agesMs\x12\x1a\n" +
 	"\bfailures\x18\x02 \x03(\rR\bfailures\x12\x14\n" +
@@ -9893,7 +10172,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -9990,44 +10269,47 @@ var file_slimfaas_proto_goTypes = []any{
 	(*BackupEnd)(nil),            // 92: slimfaas.v1.BackupEnd
 	(*Version)(nil),              // 93: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 94: slimfaas.v1.FunctionRecord
-	(*Replica)(nil),              // 95: slimfaas.v1.Replica
-	(*WorkerPlace)(nil),          // 96: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 97: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 98: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 99: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 100: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 101: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 102: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 103: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 104: slimfaas.v1.LoadReport
-	(*FunctionLoad)(nil),         // 105: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 106: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 107: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 108: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 109: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 110: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 111: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 112: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 113: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 114: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 115: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 116: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 117: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 118: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 119: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 120: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 121: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 122: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 123: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 124: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 125: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 126: slimfaas.v1.EventResult
-	nil,                          // 127: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 128: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 129: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 130: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 131: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 132: slimfaas.v1.ReadFileRequest
+	(*PortGrant)(nil),            // 95: slimfaas.v1.PortGrant
+	(*Replica)(nil),              // 96: slimfaas.v1.Replica
+	(*WorkerPlace)(nil),          // 97: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 98: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 99: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 100: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 101: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 102: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 103: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 104: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 105: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 106: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 107: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 108: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 109: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 110: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 111: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 112: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 113: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 114: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 115: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 116: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 117: slimfaas.v1.DemandReport
+	(*LateSchedule)(nil),         // 118: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 119: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 120: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 121: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 122: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 123: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 124: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 125: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 126: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 127: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 128: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 129: slimfaas.v1.EventResult
+	nil,                          // 130: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 131: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 132: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 133: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 134: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 135: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -10044,10 +10326,10 @@ var file_slimfaas_proto_depIdxs = []int32{
 	26,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	128, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	131, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
 	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	36,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	129, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	132, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -10104,90 +10386,94 @@ var file_slimfaas_proto_depIdxs = []int32{
 	91,  // 71: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
 	92,  // 72: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
 	93,  // 73: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	95,  // 74: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	96,  // 74: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	6,   // 75: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	7,   // 76: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	97,  // 77: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	97,  // 78: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	96,  // 79: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 80: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	127, // 81: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	93,  // 82: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	93,  // 83: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	98,  // 84: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	94,  // 85: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	95,  // 86: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	94,  // 87: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	93,  // 88: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	105, // 89: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	113, // 90: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	112, // 91: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	112, // 92: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	107, // 93: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	106, // 94: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	109, // 95: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	73,  // 96: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	93,  // 97: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	116, // 98: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 99: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	115, // 100: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	130, // 101: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	120, // 102: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	73,  // 103: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	131, // 104: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	124, // 105: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	126, // 106: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 107: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 108: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 109: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 110: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 111: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 112: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 113: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 114: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 115: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 116: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 117: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 118: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 119: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 120: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	128, // 121: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	132, // 122: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	99,  // 123: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 124: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	83,  // 125: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	84,  // 126: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	85,  // 127: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	87,  // 128: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	89,  // 129: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 130: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 131: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 132: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 133: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 134: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 135: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 136: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 137: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 138: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 139: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 140: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	114, // 141: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 142: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 143: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	129, // 144: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 145: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	100, // 146: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 147: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	86,  // 148: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 149: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 150: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 151: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	90,  // 152: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	130, // [130:153] is the sub-list for method output_type
-	107, // [107:130] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	95,  // 76: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	7,   // 77: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	98,  // 78: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	98,  // 79: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	97,  // 80: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 81: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	130, // 82: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	93,  // 83: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	93,  // 84: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	99,  // 85: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	94,  // 86: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	96,  // 87: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	94,  // 88: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	93,  // 89: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	108, // 90: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	106, // 91: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	107, // 92: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	107, // 93: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	116, // 94: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	115, // 95: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	115, // 96: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	110, // 97: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	109, // 98: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	112, // 99: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	73,  // 100: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	93,  // 101: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	119, // 102: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 103: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	118, // 104: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	133, // 105: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	123, // 106: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	73,  // 107: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	134, // 108: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	127, // 109: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	129, // 110: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 111: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 112: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 113: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 114: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 115: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 116: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 117: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 118: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 119: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 120: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 121: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 122: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 123: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 124: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	131, // 125: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	135, // 126: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	100, // 127: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 128: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	83,  // 129: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	84,  // 130: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	85,  // 131: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	87,  // 132: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	89,  // 133: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 134: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 135: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 136: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 137: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 138: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 139: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 140: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 141: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 142: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 143: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 144: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	117, // 145: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 146: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 147: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	132, // 148: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 149: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	101, // 150: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 151: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	86,  // 152: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 153: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 154: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 155: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	90,  // 156: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	134, // [134:157] is the sub-list for method output_type
+	111, // [111:134] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10234,14 +10520,14 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[111].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[114].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   119,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -26,6 +26,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/usage"
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -61,6 +62,8 @@ type Options struct {
 	WatchedNamespaces []string
 	// HostRules restricts which namespaces may use which host names.
 	HostRules workload.HostRules
+	// ServicePorts are the edge ports that are reserved for Kubernetes Services.
+	ServicePorts function.PortRanges
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
 	NamespacesTrustEachOther bool
 	// RunElection runs the orchestrator's own leader election until ctx is done, and calls lead for each term that

@@ -39,6 +39,8 @@ type Edge struct {
 // and Streams those of them that are streaming or upgraded.
 type Load struct {
 	InFlight, Streams, WaitingForReplica, AsyncAndEventCalls int
+	// Connections counts the open TCP connections. The fields above include those that are activity.
+	Connections int
 	// RefusingReplicas names the ready replicas that refuse an edge's connections.
 	RefusingReplicas []string
 	// BacklogFullReplicas names the ready replicas whose accept backlog is full.
@@ -76,6 +78,8 @@ type edgeLoad struct {
 	sequence           uint64
 	functions          map[string]*functionLoad
 	fullReportProgress fullReportProgress
+	listeners          *wire.Listeners
+	listenersAt        time.Time
 }
 
 type functionLoad struct {
@@ -119,6 +123,7 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 	}
 	edge.sequence = sequence
 	edge.ReceivedAt = now
+	edge.recordListeners(now, report)
 	edge.Epoch = max(edge.Epoch, report.GetEpoch())
 	for _, function := range report.GetFunctions() {
 		if len(edge.functions) >= maxFunctions && edge.functions[function.GetFunction()] == nil {
@@ -191,6 +196,7 @@ func (l *Loads) ByFunction() map[string]Load {
 			sum := sums[name]
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
+			sum.Connections += int(f.load.GetConnections())
 			// "Parked" is the protocol's name for calls that wait for a replica.
 			sum.WaitingForReplica += int(f.load.GetParked())
 			sum.AsyncAndEventCalls += int(f.load.GetDeliveries())

@@ -101,8 +101,20 @@ type Workload struct {
 	// Command is the command line of a local process, without secrets. Images are those of the containers.
 	Command string
 	Images  []string
+	// ServicePorts are the ports of the Kubernetes Services that name the function, in a stable order.
+	ServicePorts []ServicePort
+	// SharesHostAddress means that its replicas have their host's address, which is known even while it has none.
+	SharesHostAddress bool
 
 	Replicas []Replica
+}
+
+// ServicePort is a port of a Kubernetes Service, for which the driver has allocated a port on the edges.
+type ServicePort struct {
+	// Service is the Service's name and port, as in "backend:8080".
+	Service string
+	// ListenPort has the allocated edge port, the Service's targetPort as a number, and the protocol.
+	function.ListenPort
 }
 
 // Phase is the lifecycle state of a replica.
