@@ -232,6 +232,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.WakeOnDeploy = reader.boolean(AnnotationWakeOnDeploy, false)
 	spec.AllowVolumeDeletion = reader.boolean(AnnotationAllowVolumeDeletion, false)
 	spec.RequireKey, spec.KeyHolders = reader.readRequireKey()
+	reader.dropRefusedPorts(&spec)
 	if text, ok := reader.text(AnnotationConfiguration); ok {
 		spec.Configuration = readConfiguration(text, diag)
 	}

@@ -14,20 +14,20 @@ import (
 const inheritTimeout = time.Second
 
 // inheritFromTable restores three things from the previous leader's function table: which function owns each
-// host name, the functions served by workers, and whether an operator's request to keep every function awake
-// was in force.
+// host name and edge port, the functions served by workers, and whether an operator's request to keep every
+// function awake was in force.
 //
-// A host name that two functions declare stays with its current owner. Without the inherited owners, a new
-// leader would give it to the older function. If the table cannot be read, names are assigned from what this
+// A host name or port that two functions declare stays with its current owner. Without the inherited owners, a
+// new leader would give it to the older function. If the table cannot be read, they are assigned from what this
 // scaler has seen itself.
 func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inheritTimeout)
 	defer cancel()
-	functionByHost := map[string]string{}
+	functionByHost, functionByPort := map[string]string{}, map[int]string{}
 	var workerRecords []*wire.FunctionRecord
 	for page, err := range t.ReadTable(ctx, nil) {
 		if err != nil {
-			t.Log.Warn("cannot read host name owners; a contested name may go to the older function", "err", err)
+			t.Log.Warn("cannot read host name owners; a contested name or port may go to the older function", "err", err)
 			return
 		}
 		for _, record := range page.GetRecords() {
@@ -36,6 +36,9 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 			}
 			if record.GetKind() == wire.KindWorker {
 				workerRecords = append(workerRecords, record)
+			}
+			for _, grant := range record.GetPorts() {
+				functionByPort[int(grant.GetPort())] = record.GetName()
 			}
 			if record.GetDeleted() || !bytes.Contains(record.GetSpecification(), []byte(`"Host`)) {
 				continue // most functions have no host names, and need no decoding
@@ -52,5 +55,8 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	}
 	if len(functionByHost) > 0 {
 		t.Workloads.InheritHosts(functionByHost)
+	}
+	if len(functionByPort) > 0 {
+		t.Workloads.InheritPorts(functionByPort)
 	}
 }

@@ -21,12 +21,14 @@ func BuildRecord(
 	record := &wire.FunctionRecord{
 		// In the record, Wanted is the requested replica count, and Obstacles says why no replica accepts
 		// calls.
-		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)),
+		Name: f.Name, Specification: function.Encode(f.Spec.ForEdges()), Wanted: int32(min(requestedReplicas, 1<<20)),
 		Problems: f.ConfigErrors, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == function.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,
+		Ports:                 buildGrants(f.Ports),
+		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
 	for i := range f.Replicas {
@@ -37,6 +39,21 @@ func BuildRecord(
 		record.Replicas = append(record.Replicas, replica)
 	}
 	return record
+}
+
+// buildGrants converts a function's ports to their form in the function table.
+func buildGrants(ports []workload.Port) (grants []*wire.PortGrant) {
+	for _, port := range ports {
+		grant := &wire.PortGrant{
+			Port: uint32(port.Port), ReplicaPort: uint32(port.ReplicaPort), Tcp: port.TCP, Service: port.Service,
+			WakeOnData: port.Options.WakeOnData, ProxyProtocol: port.Options.ProxyProtocol,
+		}
+		for _, network := range port.Options.AllowFrom {
+			grant.AllowFrom = append(grant.AllowFrom, network.String())
+		}
+		grants = append(grants, grant)
+	}
+	return grants
 }
 
 // IsRoutable reports whether an edge may have sent calls to a replica: it has an address and has not

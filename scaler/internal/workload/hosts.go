@@ -69,15 +69,7 @@ func (r HostRules) refusalReason(namespace, host string) string {
 func (r HostRules) assignHosts(
 	functions map[string]*Function, previousOwners map[string]string,
 ) (owners map[string]string) {
-	var claimants []*Function
-	for _, f := range functions {
-		if len(f.Spec.Hosts)+len(f.Spec.HostPaths) > 0 {
-			claimants = append(claimants, f)
-		}
-	}
-	slices.SortFunc(claimants, func(a, b *Function) int {
-		return cmp.Or(a.createdAt().Compare(b.createdAt()), cmp.Compare(a.Name, b.Name))
-	})
+	claimants := oldestFirst(functions, func(f *Function) bool { return len(f.Spec.Hosts)+len(f.Spec.HostPaths) > 0 })
 	owners = map[string]string{}
 	namespaceByHost := map[string]string{}
 	// tryAssign gives an entry to f, or returns the reason why f cannot have it.
@@ -123,4 +115,18 @@ func (r HostRules) assignHosts(
 		functions[f.Name] = &updated
 	}
 	return owners
+}
+
+// oldestFirst returns the functions for which include returns true, in order of creation.
+func oldestFirst(functions map[string]*Function, include func(*Function) bool) []*Function {
+	var selected []*Function
+	for _, f := range functions {
+		if include(f) {
+			selected = append(selected, f)
+		}
+	}
+	slices.SortFunc(selected, func(a, b *Function) int {
+		return cmp.Or(a.createdAt().Compare(b.createdAt()), cmp.Compare(a.Name, b.Name))
+	})
+	return selected
 }

@@ -22,6 +22,8 @@ type Function struct {
 	Spec         *function.Specification // never nil; with ConfigErrors it holds what could be read
 	ConfigErrors []string                // from its annotations and from the orchestrator
 	Warnings     []string                // of its annotations
+	// Ports are the edge ports that it has been granted.
+	Ports []Port
 	// FirstSeenAt is when this scaler first saw it.
 	FirstSeenAt time.Time
 	// ScaledFromZeroAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
@@ -95,6 +97,8 @@ type Snapshot struct {
 type Set struct {
 	// HostRules restricts the use of host names. Set it before the first call of Snapshot.
 	HostRules HostRules
+	// ServicePorts are the edge ports reserved for Kubernetes Services. Set them before the first call of Snapshot.
+	ServicePorts function.PortRanges
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace. Set it before
 	// the first workload.
 	NamespacesTrustEachOther bool
@@ -115,8 +119,10 @@ type Set struct {
 	watchConnected      bool
 	watchGeneration     int
 	snapshot            *Snapshot // nil if it must be rebuilt
-	// hostOwners maps each host name to its function, as of the last Snapshot.
+	// hostOwners maps each entry of SlimFaas/Host to its function, and portOwners each edge port, as of the last
+	// Snapshot.
 	hostOwners map[string]string
+	portOwners map[int]string
 	watchers   []notify.Signal
 
 	pauses       pauseState
@@ -186,6 +192,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	s.addWorkerFunctions(snapshot.Functions)
 	snapshot.qualifyDependencies()
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
+	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
 	return snapshot
 }
 
