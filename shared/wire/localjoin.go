@@ -19,6 +19,9 @@ type LocalJoin struct {
 	// name even if a project in another directory used it earlier, unless that project is running or async
 	// calls are still stored under the name.
 	ExactNames bool `json:"exactNames,omitempty"`
+	// Port is an entry of a function's SlimFaas/Listen that the user gave on the command line. The join fails if
+	// that port is taken.
+	Port int `json:"port,omitempty"`
 }
 
 // Types of LocalJoined.
@@ -40,6 +43,8 @@ type LocalJoined struct {
 	Renamed map[string]string `json:"renamed,omitempty"`
 	// Dashboard is the dashboard's URL. Supervisors of earlier releases do not send it.
 	Dashboard string `json:"dashboard,omitempty"`
+	// PortURLs has the URLs of the functions' own ports, by assigned name. It is sent with LocalJoinEventReady.
+	PortURLs map[string][]string `json:"portUrls,omitempty"`
 
 	URL   string   `json:"url,omitempty"`   // the stack's entry point
 	Notes []string `json:"notes,omitempty"` // messages to show to the user

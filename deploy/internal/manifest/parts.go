@@ -102,7 +102,7 @@ func newNameOf(names map[string]string, name string) string {
 // their own, and browsers resolve such names to loopback without configuration.
 func (f Function) WithHost() Function {
 	host := LocalhostName(f.Name)
-	if host == "" || slices.Contains(f.Spec.Hosts, host) {
+	if host == "" || f.Spec.TCPOnly || slices.Contains(f.Spec.Hosts, host) {
 		return f
 	}
 	f.Annotations = annotationsWithLocalhostName(f.Name, f.Annotations)
@@ -111,11 +111,12 @@ func (f Function) WithHost() Function {
 }
 
 // annotationsWithLocalhostName returns a copy of a function's annotations whose SlimFaas/Host also lists
-// NAME.localhost.
+// NAME.localhost, unless the function has only TCP ports.
 func annotationsWithLocalhostName(name string, annotations map[string]string) map[string]string {
 	// Without defaults, this only copies the map.
 	merged := withDefaults(annotations, nil)
-	if host := LocalhostName(name); host != "" {
+	spec, _ := function.Parse(name, annotations)
+	if host := LocalhostName(name); host != "" && !spec.TCPOnly {
 		// The list is parsed and joined again, because it may be quoted or a JSON array. With nil, SplitList
 		// treats every semicolon as a separator.
 		hosts := typed.SplitList(merged[function.AnnotationHost], nil)

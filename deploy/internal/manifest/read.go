@@ -256,6 +256,9 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		// Broken lists errors that do not invalidate the manifest.
 		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p))
 	}
+	if err := out.CheckEdgePorts(); err != nil {
+		b.addProblem(n.get("annotations").get(function.AnnotationListen), keyPath, "%v", err)
+	}
 	m.Functions = append(m.Functions, out)
 }
 

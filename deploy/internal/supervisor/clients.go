@@ -188,6 +188,12 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	}
 	defer s.clients.releaseNames(session)
 	s.opts.Log.Info("client attached", "folder", request.Folder)
+	reservedPorts, err := s.reserveEdgePorts(projectParts.Functions, request.Port)
+	defer s.releaseEdgePorts(reservedPorts)
+	if err != nil {
+		s.clients.removeClient(session)
+		return err
+	}
 	processes, err := s.startProject(projectParts)
 	if err == nil {
 		send(wire.LocalJoined{
@@ -200,7 +206,8 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		})
 		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
 			s.wakeFunctionsWithDependencies(ctx, projectParts.Functions, request.Environ)
-			send(wire.LocalJoined{Type: wire.LocalJoinEventReady})
+			portURLs, notes := s.awaitEdgePorts(ctx, projectParts.Functions, reservedPorts)
+			send(wire.LocalJoined{Type: wire.LocalJoinEventReady, PortURLs: portURLs, Notes: notes})
 		}
 		select {
 		case <-ctx.Done():

@@ -227,6 +227,7 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 	// project cannot expose the functions of later projects to other web origins.
 	if p.acceptsClients {
 		overrides["EDGE_STRICT_ORIGINS"] = "true"
+		overrides["EDGE_LISTEN_PORTS"] = p.listenPorts().String()
 	}
 	return p.componentSpec(name, "edge", defaults, overrides)
 }

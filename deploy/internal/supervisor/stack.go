@@ -219,6 +219,9 @@ func choosePorts(
 	}
 	for _, f := range m.Functions {
 		reserved[f.Spec.Port] = true
+		for _, p := range f.Spec.Listen {
+			reserved[p.Port], reserved[p.ReplicaPort] = true, true
+		}
 		if _, port, err := net.SplitHostPort(strings.TrimPrefix(f.DebugURL, "http://")); err == nil {
 			number, _ := strconv.Atoi(port) // manifest validation has checked the port
 			reserved[number] = true
@@ -253,6 +256,8 @@ type stack struct {
 	ready          chan struct{}   // closed once the stack can serve calls
 	clientMessages []string        // printed by each `slimfaas up` that adds a project
 	clients        *clientSet      // nil unless Options.AcceptClients is set
+
+	edgePortsMu sync.Mutex // serializes reserveEdgePorts
 
 	mu       sync.Mutex // guards stopping, and guards processes while the stack runs
 	stopping bool

@@ -53,6 +53,7 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions ses
 // backgroundArgs returns the command line of the background process.
 func (o *options) backgroundArgs(command []string) []string {
 	args := []string{"up", "--" + backgroundFlag, "--name=" + o.functionName, fmt.Sprint("--watch=", o.watch)}
+	args = append(args, fmt.Sprint("--port=", o.port))
 	for _, file := range o.manifestFiles {
 		args = append(args, "--file="+file)
 	}

@@ -15,9 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -44,6 +42,7 @@ type session struct {
 	projectDir string
 	environ    []string
 	watchFiles bool
+	port       int  // the value of --port
 	isDetached bool // it runs in the background, for `up -d`
 	printer    *printer
 	onReady    func() // called once the addresses are printed
@@ -65,6 +64,7 @@ func (s *session) run(ctx context.Context) error {
 	request := wire.LocalJoin{
 		// ExactNames asks for the names that the user chose, even if another project has used them before.
 		Folder: s.projectDir, Environ: s.environ, Parts: encodedParts, ExactNames: s.app.namesAreExplicit,
+		Port: s.port,
 	}
 	s.logFollower = newLogFollower(ctx, s.location.stateDir)
 	defer s.logFollower.close()
@@ -116,6 +116,7 @@ func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
 		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply
 		case wire.LocalJoinEventReady:
+			s.joinResult.PortURLs, s.joinResult.Notes = reply.PortURLs, append(s.joinResult.Notes, reply.Notes...)
 			s.printSummary()
 			wg.Go(func() { s.reportManifestEdits(ctx) })
 			wg.Go(func() { s.streamOutput(ctx) })
@@ -146,13 +147,18 @@ func (s *session) printSummary() {
 		} else if f.Spec.ReplicasMin == 0 {
 			functionSummary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 		}
-		address := s.joinResult.URL + "/function/" + name + "/"
-		// host is NAME.localhost, or "" if the name is not valid in a host name.
-		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
-			s.printer.printf("%s: %s", functionSummary, hostURL(s.joinResult.URL, host))
-			s.printer.printf("  if *.localhost does not resolve: %s", address)
-		} else {
-			s.printer.printf("%s: %s", functionSummary, address)
+		urls := functionURLs(name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
+		if len(urls) > 0 {
+			functionSummary, urls = functionSummary+": "+urls[0], urls[1:]
+		}
+		s.printer.printf("%s", functionSummary)
+		if len(urls) > 0 {
+			s.printer.printf("  also at %s", strings.Join(urls, " and "))
+		}
+		// Without any note, only a supervisor of an earlier release leaves all ports closed.
+		if len(f.Spec.Listen) > 0 && len(s.joinResult.PortURLs)+len(s.joinResult.Notes) == 0 {
+			s.printer.printf("warning: the running stack is of an earlier release, and opens no port for %s. "+
+				"To replace it, stop every `slimfaas up`, then start them again", name)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {

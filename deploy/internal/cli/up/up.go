@@ -29,6 +29,7 @@ type options struct {
 	manifestFiles       []string
 	envFiles            []string
 	functionName        string
+	port                uint16
 	saveManifest        bool
 	watch               bool
 	detach              bool
@@ -44,6 +45,7 @@ func New(environ []string) *cobra.Command {
 		Short: "Run the application in this directory, scaling to zero when idle",
 		Example: `  slimfaas up               # detect and run the application
   slimfaas up -d            # in the background, until "slimfaas down"
+  slimfaas up --port 8080   # at http://127.0.0.1:8080
   slimfaas up -- npm start  # run this command
   slimfaas up --name shop -- python3 app.py`,
 		Long:              longHelp,
@@ -55,6 +57,7 @@ func New(environ []string) *cobra.Command {
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
 	flags.StringVar(&o.functionName, "name", "", "function name (default: the directory's name)")
+	flags.Uint16Var(&o.port, "port", 0, "HTTP port that leads to the application (default: chosen once, then kept)")
 	flags.BoolVar(&o.saveManifest, "save", false, "save the detected configuration to slimfaas.local.yaml")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
@@ -70,6 +73,9 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	}
 	app, err := o.loadApplication(dir, args)
 	if err != nil {
+		return err
+	}
+	if err := o.applyPortFlag(app.manifest); err != nil {
 		return err
 	}
 	if o.saveManifest {
@@ -98,7 +104,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	}
 	s := &session{
 		app: app, location: location, projectDir: statedir.CanonicalPath(app.manifest.Dir), environ: o.environ,
-		watchFiles: o.watch,
+		watchFiles: o.watch, port: int(o.port),
 		isDetached: o.isBackgroundProcess,
 		printer:    newPrinter(c.OutOrStdout()), onReady: func() {},
 	}

@@ -64,6 +64,23 @@ func (a *Allocator) Allocate() (int, error) {
 		a.minPort, a.maxPort, len(a.allocated))
 }
 
+// Reserve takes a specific port, which may lie outside the range, and reports whether that was possible. A port on
+// which something listens is taken only if isOurs returns true. The caller must return it with Release.
+func (a *Allocator) Reserve(port int, isOurs func(port int) bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.allocated[port] || a.open() != nil || !a.setLock(port, unix.F_WRLCK) {
+		return false
+	}
+	// isFree is asked twice, because our own listener may close meanwhile.
+	if !isFree(port) && !isOurs(port) && !isFree(port) {
+		a.setLock(port, unix.F_UNLCK)
+		return false
+	}
+	a.allocated[port] = true
+	return true
+}
+
 // open opens the shared lock file, unless it is already open.
 func (l *portLocks) open() error {
 	if l.file != nil {

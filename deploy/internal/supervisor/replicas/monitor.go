@@ -59,6 +59,7 @@ type monitor struct {
 	suspectedConflict  portConflict // a port conflict that the still running process has mentioned in its output
 	diagnosedAt        time.Time    // when noPortDiagnosis was last computed
 	noPortDiagnosis    string
+	targetPortErr      error  // why the address is withheld although the process listens; see checkTargetPorts
 	lastProblem        string // the startup problem that was published last
 	startProblemLogged bool
 
@@ -198,8 +199,12 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 			choice = portChoice{socket, true}
 		}
 	}
+	m.targetPortErr = nil
+	if choice.socket.Port != 0 {
+		m.targetPortErr = m.checkTargetPorts(now, choice.socket.DialHost(), ownSockets, otherSockets)
+	}
 	switch {
-	case choice.socket.Port == 0:
+	case choice.socket.Port == 0, m.targetPortErr != nil:
 		m.port = 0
 		return "", 0, errNotListening
 	case !choice.isConfirmed:
@@ -215,6 +220,10 @@ func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err e
 	host, port = socket.DialHost(), socket.Port
 	if host == m.host && port == m.port {
 		return host, port, nil
+	}
+	if m.workload.fn.HasEdgePort(port) { // the process was faster than the edge
+		m.conflict = m.fleet.conflictWith(&m.workload.fn, socket)
+		return "", 0, errNotListening
 	}
 	if i := slices.IndexFunc(m.foreignSockets, socket.SharesAddress); i >= 0 {
 		if conflict := m.fleet.conflictWith(&m.workload.fn, m.foreignSockets[i]); !conflict.heldBySameFunction {
@@ -382,6 +391,9 @@ const (
 // diagnoseNoPort explains to the user why the process has no address yet. It recomputes the explanation at
 // most once a second.
 func (m *monitor) diagnoseNoPort(now time.Time) string {
+	if m.targetPortErr != nil {
+		return m.targetPortErr.Error()
+	}
 	if now.Sub(m.diagnosedAt) < time.Second {
 		return m.noPortDiagnosis
 	}

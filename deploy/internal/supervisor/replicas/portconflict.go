@@ -63,9 +63,13 @@ type portConflict struct {
 	port               int
 	holderDescription  string // names the process that has the port, for the user
 	heldBySameFunction bool   // another replica of the same function has the port
+	isEdgePort         bool   // the port is one of the function's own in SlimFaas/Listen, so waiting does not help
 }
 
 func (conflict portConflict) String() string {
+	if conflict.isEdgePort {
+		return manifest.DescribeEdgePortConflict(conflict.port)
+	}
 	if conflict.heldBySameFunction {
 		return fmt.Sprintf("only one replica can run, because each needs port %d, which is in use by %s: "+
 			"make the application listen on $PORT", conflict.port, conflict.holderDescription)
@@ -115,6 +119,9 @@ func (f *Fleet) soleHardcodedPort() (port int) {
 
 // conflictWith returns the conflict between a function and the process that holds a socket.
 func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portConflict {
+	if fn.HasEdgePort(socket.Port) {
+		return portConflict{port: socket.Port, isEdgePort: true}
+	}
 	pid, name := ports.FindOwner(socket)
 	if pid == 0 {
 		return portConflict{port: socket.Port, holderDescription: "a process of another user"}
@@ -146,7 +153,10 @@ const (
 // stoppedWhileWaitingForPort publishes the conflict and waits until the port is free, or until
 // conflictTimeout. It reports whether the replica was asked to stop meanwhile.
 func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
-	detail := conflict.String() + "; it starts when the port is free"
+	detail := conflict.String()
+	if !conflict.isEdgePort {
+		detail += "; it starts when the port is free"
+	}
 	if r.loggedProblem != conflict.String() {
 		// loggedProblem is the last startup problem that was logged. It may already be this conflict, if the
 		// process was slow to exit.
@@ -170,7 +180,7 @@ func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict por
 			return true
 		case <-ticker.C:
 		}
-		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil {
+		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil && !conflict.isEdgePort {
 			if _, busy := ports.FindListenerOnPort(conflict.port, sockets); !busy {
 				return false
 			}

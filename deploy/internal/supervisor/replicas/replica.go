@@ -186,6 +186,9 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 		check: w.fn.Health, usesDefaultPath: w.fn.Guessed, skipFastStartupProbes: !w.fn.Spec.ProbeEarly,
 		notReadySince: startedAt,
 	}
+	if h.usesDefaultPath && w.fn.Spec.TCPOnly {
+		h.check, h.usesDefaultPath = tcpCheck(h.check), false
+	}
 	if h.usesDefaultPath { // fn.Guessed means that the manifest configures no health check
 		switch f.opts.DiscoveryCache.get(&w.fn).HealthPathState {
 		case healthPathAbsent:

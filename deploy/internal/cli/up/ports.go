@@ -1,0 +1,55 @@
+package up
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// applyPortFlag gives the value of --port, if that is set, to the application's only HTTP function.
+func (o *options) applyPortFlag(m *manifest.Manifest) error {
+	if o.port == 0 {
+		return nil
+	}
+	var candidates []*manifest.Function
+	for i := range m.Functions {
+		if !m.Functions[i].Spec.TCPOnly {
+			candidates = append(candidates, &m.Functions[i])
+		}
+	}
+	if len(candidates) != 1 {
+		return program.UsageErrorf("--port needs exactly one HTTP function, but there are %d: set %s in the manifest",
+			len(candidates), function.AnnotationListen)
+	}
+	f := candidates[0]
+	*f = f.WithHTTPPort(int(o.port))
+	if !slices.Contains(f.Spec.Listen, function.ListenPort{Port: int(o.port)}) {
+		return program.UsageErrorf("--port %d conflicts with %s of %s: choose another port",
+			o.port, function.AnnotationListen, f.Name)
+	}
+	if err := f.CheckEdgePorts(); err != nil {
+		return program.UsageErrorf("%w", err)
+	}
+	return nil
+}
+
+// functionURLs returns the addresses to print for a function that runs under name, the preferred one first.
+// entryURL is the stack's entry point, and portURLs are those of the function's own ports.
+func functionURLs(name string, spec *function.Specification, entryURL string, portURLs []string) []string {
+	if spec.TCPOnly {
+		return portURLs
+	}
+	var urls []string
+	// host is NAME.localhost, or "" if the name is not valid in a host name.
+	if host := manifest.LocalhostName(name); host != "" && spec.DefaultVisibility != function.Private {
+		urls = append(urls, hostURL(entryURL, host))
+	}
+	// Not every client resolves *.localhost, so a function without an HTTP port also gets its path.
+	if !slices.ContainsFunc(portURLs, func(url string) bool { return strings.HasPrefix(url, "http") }) {
+		urls = append(urls, entryURL+"/function/"+name+"/")
+	}
+	return append(urls, portURLs...)
+}

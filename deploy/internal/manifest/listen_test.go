@@ -1,0 +1,35 @@
+package manifest
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestEdgePortsThatCannotWorkOnOneMachine(t *testing.T) {
+	t.Parallel()
+	const conflict, debug = "cannot both listen on port 2222", "cannot be used with debugUrl"
+	for fields, want := range map[string]string{
+		`command: x, annotations: {SlimFaas/Listen: "2222:2222/tcp"}`:                 conflict,
+		`command: x, annotations: {SlimFaas/Listen: "2222, 80:2222"}`:                 conflict,
+		`command: x, annotations: {SlimFaas/Listen: 2222/tcp, SlimFaas/Port: "2222"}`: conflict,
+		`debugUrl: "http://127.0.0.1:2222", annotations: {SlimFaas/Listen: "2222"}`:   conflict,
+		`debugUrl: "http://127.0.0.1:22", annotations: {SlimFaas/Listen: 2222/tcp}`:   debug,
+		`debugUrl: "http://127.0.0.1:80", annotations: {SlimFaas/Listen: "81:82"}`:    debug,
+	} {
+		_, err := ReadText("/shop/m.yaml", []byte("functions: {f: {"+fields+"}}"), nil)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", fields, err, want)
+		}
+	}
+}
+
+func TestFunctionWithOnlyTCPPortsGetsNoHostName(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("/m.yaml", []byte("functions: {db: {command: x, annotations: {SlimFaas/Listen: 5432/tcp}}}"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if spec := m.Functions[0].WithHost().Spec; !spec.TCPOnly || len(spec.Hosts) > 0 {
+		t.Errorf("got %+v", spec)
+	}
+}

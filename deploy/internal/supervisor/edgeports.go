@@ -1,0 +1,218 @@
+package supervisor
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// A function without an HTTP port in SlimFaas/Listen gets an automatic one from this range, which lies below the
+// ephemeral ports of Linux and macOS. automaticPortsFile remembers the port of each function name.
+const (
+	firstAutomaticPort = 31000
+	automaticPortCount = 1000
+	automaticPortsFile = "function-ports.json"
+)
+
+// edgePorts are the ports on which the edge listens for the functions of one project.
+type edgePorts struct {
+	reserved    []int        // to be returned to the stack's allocator
+	unavailable map[int]bool // requested ports that something else uses
+	notes       []string     // for the user
+}
+
+// reserveEdgePorts reserves the ports in the functions' SlimFaas/Listen, and adds an automatic HTTP port to each
+// function that needs one. A port that is taken only causes a note, unless it is requiredPort.
+func (s *stack) reserveEdgePorts(functions []manifest.Function, requiredPort int) (result edgePorts, err error) {
+	s.edgePortsMu.Lock()
+	defer s.edgePortsMu.Unlock()
+	result.unavailable = map[int]bool{}
+	tryReserve := func(port int) bool {
+		// The edge may not have closed the port yet after the project's previous session.
+		ok := s.plan.listenPorts().Contains(port) && s.portAllocator.Reserve(port, s.isHeldByEdge)
+		if ok {
+			result.reserved = append(result.reserved, port)
+		}
+		return ok
+	}
+	for _, f := range functions {
+		for _, p := range f.Spec.Listen {
+			if tryReserve(p.Port) {
+				continue
+			}
+			reason := describeUnavailablePort(p.Port)
+			if p.Port == requiredPort {
+				return result, fmt.Errorf("%s: choose another one with --port", reason)
+			}
+			result.unavailable[p.Port] = true
+			result.notes = append(result.notes, fmt.Sprintf("warning: %s, so it does not lead to %s: free it, or change %s",
+				reason, f.Name, function.AnnotationListen))
+		}
+	}
+	if !s.plan.hasAutomaticPorts() {
+		return result, nil
+	}
+	path := s.plan.stateDir.path(automaticPortsFile)
+	remembered := readAutomaticPorts(path)
+	maps.DeleteFunc(remembered, func(name string, _ int) bool { return !s.clients.isFunctionName(name) })
+	for i, f := range functions {
+		if f.Spec.TCPOnly || f.HasHTTPPort() || len(f.Spec.Listen) == function.MaxListenPorts {
+			continue
+		}
+		port := chooseAutomaticPort(f.Name, remembered, func(port int) bool {
+			return f.WithHTTPPort(port).CheckEdgePorts() == nil && tryReserve(port)
+		})
+		switch usualPort := remembered[f.Name]; {
+		case port == 0:
+			continue
+		case usualPort == 0:
+			remembered[f.Name] = port
+		case usualPort != port:
+			result.notes = append(result.notes,
+				fmt.Sprintf("%s, so %s uses port %d this time", describeUnavailablePort(usualPort), f.Name, port))
+		}
+		functions[i] = f.WithHTTPPort(port)
+	}
+	text, err := json.MarshalIndent(remembered, "", "  ")
+	if err != nil {
+		return result, fmt.Errorf("encoding the functions' ports: %w", err)
+	}
+	return result, atomicfile.Write(path, text)
+}
+
+// releaseEdgePorts undoes reserveEdgePorts.
+func (s *stack) releaseEdgePorts(p edgePorts) {
+	for _, port := range p.reserved {
+		s.portAllocator.Release(port)
+	}
+}
+
+// chooseAutomaticPort returns the first port for which tryReserve succeeds, or 0. It tries the function's remembered
+// port, and then those that no function remembers. The search starts at a hash of the name, so that separate stacks
+// rarely want the same port.
+func chooseAutomaticPort(name string, remembered map[string]int, tryReserve func(port int) bool) int {
+	if port := remembered[name]; port > 0 && tryReserve(port) {
+		return port
+	}
+	rememberedPorts := slices.Collect(maps.Values(remembered))
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(name)) // never fails
+	for i := range automaticPortCount {
+		port := firstAutomaticPort + (int(hash.Sum32()%automaticPortCount)+i)%automaticPortCount
+		if !slices.Contains(rememberedPorts, port) && tryReserve(port) {
+			return port
+		}
+	}
+	return 0
+}
+
+// readAutomaticPorts returns the remembered ports by function name. Without a usable file they are chosen again.
+func readAutomaticPorts(path string) map[string]int {
+	var remembered map[string]int
+	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &remembered) != nil || remembered == nil {
+		return map[string]int{}
+	}
+	return remembered
+}
+
+func describeUnavailablePort(port int) string {
+	if holder := ports.DescribeListener(port); holder != "" {
+		return fmt.Sprintf("port %d is in use by %s", port, holder)
+	}
+	return fmt.Sprintf("port %d is in use, or needs privileges", port)
+}
+
+// isHeldByEdge reports whether an edge of this stack listens on port.
+func (s *stack) isHeldByEdge(port int) bool {
+	sockets, _ := ports.ListListenersCached(0) // after an error, no port is known to be held
+	return slices.ContainsFunc(sockets, func(socket ports.Socket) bool {
+		if socket.Port != port {
+			return false
+		}
+		pid, _ := ports.FindOwner(socket)
+		stateDir, name := process.ReadMark(pid)
+		return stateDir == s.plan.stateDir.dir && strings.HasPrefix(name, "edge-")
+	})
+}
+
+// awaitEdgePorts waits until the edge listens on the functions' ports, for at most edgeSyncTimeout. It returns the
+// URLs of the open ports by function name, and a note about each port that stays closed.
+func (s *stack) awaitEdgePorts(
+	ctx context.Context, functions []manifest.Function, reserved edgePorts,
+) (urls map[string][]string, notes []string) {
+	ctx, cancel := context.WithTimeout(ctx, edgeSyncTimeout)
+	defer cancel()
+	urls, notes = map[string][]string{}, reserved.notes
+	// Like s.url, but without its port.
+	httpOrigin := s.url[:strings.LastIndexByte(s.url, ':')]
+	for _, f := range functions {
+		for _, p := range f.Spec.Listen {
+			if reserved.unavailable[p.Port] {
+				continue
+			}
+			isOpen := s.isHeldByEdge(p.Port)
+			// The edge cannot open a port that another process has taken, usually the application itself.
+			for !isOpen && ports.DescribeListener(p.Port) == "" && notify.Sleep(ctx, pollInterval/5) {
+				isOpen = s.isHeldByEdge(p.Port)
+			}
+			switch {
+			case !isOpen && !s.isHeldByEdge(p.Port):
+				notes = append(notes, fmt.Sprintf("warning: port %d is not open for %s; `slimfaas explain %s` says why",
+					p.Port, f.Name, f.Name))
+			case p.TCP:
+				urls[f.Name] = append(urls[f.Name], "tcp://127.0.0.1:"+strconv.Itoa(p.Port))
+			default:
+				urls[f.Name] = append(urls[f.Name], httpOrigin+":"+strconv.Itoa(p.Port))
+			}
+		}
+	}
+	return urls, notes
+}
+
+// hasAutomaticPorts reports whether functions get an HTTP port without asking. The edge opens such ports on the host
+// of its public address, and nothing may be opened to the network unasked. Several edges cannot share a port.
+func (p launchPlan) hasAutomaticPorts() bool {
+	host, _, _ := net.SplitHostPort(p.publicAddress(0))
+	address, _ := netip.ParseAddr(host)
+	return p.cluster.Edges == 1 && (address.IsLoopback() || host == "localhost")
+}
+
+// listenPorts returns the ports that the functions of `slimfaas up` may ask for: all but those of the components.
+func (p launchPlan) listenPorts() (ranges function.PortRanges) {
+	const maxPort = 65535
+	excluded := []int{maxPort + 1}
+	for _, portByPurpose := range p.ports {
+		excluded = slices.AppendSeq(excluded, maps.Values(portByPurpose))
+	}
+	slices.Sort(excluded)
+	first := 1
+	for _, port := range excluded {
+		if port > first {
+			ranges = append(ranges, function.PortRange{First: first, Last: port - 1})
+		}
+		first = port + 1
+	}
+	return ranges
+}
+
+// isFunctionName reports whether a project owns the function name, whether or not it is running.
+func (c *clientSet) isFunctionName(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.names.entries, matchAssignedName(name))
+}

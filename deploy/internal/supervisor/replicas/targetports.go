@@ -1,0 +1,39 @@
+package replicas
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// checkTargetPorts returns an error unless every replica port that SlimFaas/Listen names leads to the function's own
+// processes when it is dialed at host. All programs on a laptop share one address, so "2222:22/tcp" would otherwise
+// forward to whichever program has port 22, or to a port of SlimFaas itself.
+func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []ports.Socket) error {
+	for _, p := range m.workload.fn.Spec.Listen {
+		if p.ReplicaPort == 0 {
+			continue
+		}
+		candidates := own
+		forwarder, hasForwarder := m.listeners.findForwarderSocket(p.ReplicaPort, others, now)
+		if hasForwarder {
+			candidates = []ports.Socket{forwarder}
+		}
+		isReachable := func(s ports.Socket) bool {
+			return s.Port == p.ReplicaPort && (s.IP.IsUnspecified() || s.DialHost() == host)
+		}
+		switch {
+		case !hasForwarder && slices.ContainsFunc(others, isReachable):
+			return fmt.Errorf("port %d belongs to another program, and %s (%s) can only lead to the function's own "+
+				"processes: make the function listen on a free port, and name that one", p.ReplicaPort,
+				function.AnnotationListen, p)
+		case !slices.ContainsFunc(candidates, isReachable):
+			return fmt.Errorf("it is not listening on port %d of %s, which %s names (%s)",
+				p.ReplicaPort, host, function.AnnotationListen, p)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,69 @@
+package replicas
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+func allocateTestPort(t *testing.T) int {
+	t.Helper()
+	port, err := testPorts.Allocate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { testPorts.Release(port) })
+	return port
+}
+
+func TestTargetPortMustBelongToTheFunction(t *testing.T) {
+	t.Parallel()
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = other.Close() })
+	for want, target := range map[string]int{
+		"belongs to another program": other.Addr().(*net.TCPAddr).Port, "it is not listening on port": allocateTestPort(t),
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
+				f.Spec.Listen = []function.ListenPort{{Port: 1, ReplicaPort: target, TCP: true}}
+			})
+			fixture.scale(1, 1)
+			fixture.waitFor("the reason", hasDetail(want))
+			for _, state := range fixture.stateHistory {
+				if len(state.Replicas) > 0 && state.Replicas[0].Host != "" {
+					t.Fatalf("the edges were given an address: %+v", state.Replicas[0])
+				}
+			}
+		})
+	}
+}
+
+func TestFunctionThatListensOnItsTargetPortIsReady(t *testing.T) {
+	t.Parallel()
+	target := allocateTestPort(t)
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
+		f.Command = []string{"sh", "-c", fmt.Sprintf("env -u SLIMFAAS_PORT PORT=%d %s & %[2]s", target, demoExecutable)}
+		f.Spec.Listen = []function.ListenPort{{Port: 1, ReplicaPort: target, TCP: true}}
+	})
+	fixture.scale(1, 1)
+	fixture.waitFor("ready", exactlyReady("0"))
+}
+
+func TestFunctionThatTakesItsOwnEdgePortIsStopped(t *testing.T) {
+	t.Parallel()
+	port := allocateTestPort(t)
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
+		f.Command = []string{"env", "-u", "SLIMFAAS_PORT", "PORT=" + strconv.Itoa(port), demoExecutable}
+		f.Spec.Listen = []function.ListenPort{{Port: port}}
+	})
+	fixture.scale(1, 1)
+	fixture.waitFor("the remedy", hasDetail(manifest.DescribeEdgePortConflict(port)))
+}
