@@ -87,6 +87,9 @@ type Up struct {
 // functionURLPattern matches the URL that `up` prints for a function, and captures the function's name.
 var functionURLPattern = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-9]+`)
 
+// tcpURLPattern matches the line for a function that has only TCP ports, and captures its name and first URL.
+var tcpURLPattern = regexp.MustCompile(`^(\S+) starts with .*: (tcp://\S+)`)
+
 // Up runs `slimfaas up` in dir and waits until it prints the application's URL. The test's cleanup calls
 // CtrlC.
 func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
@@ -126,7 +129,11 @@ func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
 			u.mu.Lock()
 			u.output.WriteString(line)
 			u.mu.Unlock()
-			if match := functionURLPattern.FindStringSubmatch(line); match != nil {
+			match := functionURLPattern.FindStringSubmatch(line)
+			if tcp := tcpURLPattern.FindStringSubmatch(line); tcp != nil {
+				match = []string{tcp[2], tcp[1]}
+			}
+			if match != nil {
 				select {
 				case urlMatches <- match:
 				default:

@@ -86,7 +86,7 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	spec, _ := function.Parse(w.name, primary.labels)
-	if spec.ReplicasMin > 0 {
+	if spec.ReplicasMin > 0 || len(spec.Listen) > 0 { // with a port on the edge, connections can wake it
 		return nil
 	}
 	slices.Sort(warnings)

@@ -101,6 +101,7 @@ func CheckFile(content []byte) (*Report, error) {
 			if services := mappingValue(root, "services"); services != nil {
 				r.FileKind = "a Compose file"
 				r.checkComposeDependsOn(services)
+				r.checkComposeAliases(services)
 			} else {
 				r.checkKubernetesObject(root)
 			}

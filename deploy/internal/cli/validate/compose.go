@@ -13,7 +13,8 @@ import (
 
 // checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
 // function lists them in depends_on. Such a service connects to the function directly, which neither wakes it
-// nor keeps it awake. servicesNode is the value of the Compose file's `services` key.
+// nor keeps it awake, unless the function has a port on the edge.
+// servicesNode is the value of the Compose file's `services` key.
 func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 	var services map[string]struct {
 		Image     string
@@ -35,7 +36,7 @@ func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 			dependencyLabels := decodeStringMap(&dependency.Labels)
 			// Problems are ignored here: the spec is usable anyway, with defaults in place of invalid values.
 			spec, _ := function.Parse(dependencyName, dependencyLabels)
-			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
+			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 && len(spec.Listen) == 0 {
 				r.addWarning(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
 			}
 		}
