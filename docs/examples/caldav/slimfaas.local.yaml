@@ -1,6 +1,6 @@
-# Calendars and address books with Radicale. docs/guides/applications.md explains each line.
+# Calendars and address books with Radicale. See docs/guides/applications.md.
 #   apt-get install radicale gunicorn    (or: pip install radicale gunicorn)
-#   make run MANIFEST=docs/examples/caldav/slimfaas.local.yaml STATE=.slimfaas/caldav
+#   cd docs/examples/caldav && slimfaas up
 #   then open http://calendar.localhost:30021 or http://localhost:30021/function/calendars/
 schemaVersion: 1
 name: caldav

@@ -1,7 +1,7 @@
 # Java web applications in Tomcat: each .war or directory in webapps is one.
 #   apt-get install tomcat10 tomcat10-examples
 #   docs/examples/java/install.sh
-#   make run MANIFEST=docs/examples/java/slimfaas.local.yaml STATE=.slimfaas/java
+#   cd docs/examples/java && slimfaas up
 #   then open http://tomcat.localhost:30021/examples/
 schemaVersion: 1
 name: java

@@ -1,6 +1,6 @@
 # An MCP server with two replicas. Session affinity keeps each client on the replica that has its session.
 #   (cd docs/examples/mcp && npm install)
-#   make run MANIFEST=docs/examples/mcp/slimfaas.local.yaml STATE=.slimfaas/mcp
+#   cd docs/examples/mcp && slimfaas up
 #   then MCP clients find it at http://mcp.localhost:30021/mcp
 schemaVersion: 1
 name: mcp

@@ -1,6 +1,6 @@
 # n8n and its PostgreSQL. A webhook wakes both, and is not lost.
 #   (cd docs/examples/n8n && npm install && initdb --pgdata=db --username=n8n --auth=trust)
-#   make run MANIFEST=docs/examples/n8n/slimfaas.local.yaml STATE=.slimfaas/n8n
+#   cd docs/examples/n8n && slimfaas up
 #   then open http://n8n.localhost:30021
 schemaVersion: 1
 name: n8n

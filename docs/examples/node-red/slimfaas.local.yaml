@@ -1,6 +1,6 @@
 # Node-RED. An editor that is open does not keep it awake.
 #   (cd docs/examples/node-red && npm install)
-#   make run MANIFEST=docs/examples/node-red/slimfaas.local.yaml STATE=.slimfaas/node-red
+#   cd docs/examples/node-red && slimfaas up
 #   then open http://nodered.localhost:30021
 schemaVersion: 1
 name: node-red

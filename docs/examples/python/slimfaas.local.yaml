@@ -1,6 +1,6 @@
 # The first example of Flask's guide.
 #   apt-get install gunicorn python3-flask, or pip install gunicorn flask
-#   make run MANIFEST=docs/examples/python/slimfaas.local.yaml STATE=.slimfaas/python
+#   cd docs/examples/python && slimfaas up
 #   then curl http://localhost:30021/function/hello/
 schemaVersion: 1
 name: python

@@ -1,6 +1,6 @@
 # A container registry.
 #   apt-get install docker-registry
-#   make run MANIFEST=docs/examples/registry/slimfaas.local.yaml STATE=.slimfaas/registry
+#   cd docs/examples/registry && slimfaas up
 #   then docker push reg.localhost:30021/hello
 schemaVersion: 1
 name: registry

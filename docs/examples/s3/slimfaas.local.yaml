@@ -1,7 +1,7 @@
-# An S3 store in a directory, with versitygw. docs/guides/applications.md explains each line.
+# An S3 store in a directory, with versitygw. See docs/guides/applications.md.
 #   go install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 #   mkdir docs/examples/s3/buckets
-#   make run MANIFEST=docs/examples/s3/slimfaas.local.yaml STATE=.slimfaas/s3
+#   cd docs/examples/s3 && slimfaas up
 #   then S3 clients find it at http://s3.localhost:30021, with path-style addresses
 schemaVersion: 1
 name: s3

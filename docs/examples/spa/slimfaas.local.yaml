@@ -1,6 +1,6 @@
-# A single-page app with Vite, React and React Router. docs/guides/applications.md explains each line.
+# A single-page app with Vite, React and React Router. See docs/guides/applications.md.
 #   (cd docs/examples/spa && npm install && npm run build)
-#   make run MANIFEST=docs/examples/spa/slimfaas.local.yaml STATE=.slimfaas/spa
+#   cd docs/examples/spa && slimfaas up
 #   then open http://shop.localhost:30021 or http://localhost:30021/function/shop-path/
 schemaVersion: 1
 name: spa

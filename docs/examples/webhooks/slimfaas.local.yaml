@@ -1,6 +1,6 @@
 # Signed webhooks that are stored as async calls, and still verify when they are delivered late.
 #   (cd docs/examples/webhooks && npm install)
-#   make run MANIFEST=docs/examples/webhooks/slimfaas.local.yaml STATE=.slimfaas/webhooks
+#   cd docs/examples/webhooks && slimfaas up
 #   then send webhooks to http://webhooks.localhost:30021/stripe and /standard
 schemaVersion: 1
 name: webhooks

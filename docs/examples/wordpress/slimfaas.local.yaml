@@ -1,6 +1,6 @@
-# WordPress and its database, both asleep until somebody reads the site. docs/guides/applications.md explains each line.
+# WordPress and its database, both asleep until somebody visits. See docs/guides/applications.md.
 #   docs/examples/wordpress/install.sh
-#   make run MANIFEST=docs/examples/wordpress/slimfaas.local.yaml STATE=.slimfaas/wordpress
+#   cd docs/examples/wordpress && slimfaas up
 #   then open http://wp.localhost:30021 or http://localhost:30021/function/blog/
 schemaVersion: 1
 name: wordpress
