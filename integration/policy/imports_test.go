@@ -89,6 +89,7 @@ var allowedImporters = map[string][]string{
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},
 	"go.yaml.in/yaml": {
 		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate", "deploy/internal/refdoc",
+		"integration/openapi/generate",
 	},
 	"golang.org/x/term":           {"shared/cli", "shared/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect"},
