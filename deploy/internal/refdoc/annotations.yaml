@@ -64,7 +64,7 @@ sections:
         default: "1"
         example: "2"
         dotnet: true
-        description: The number of replicas that start when the function wakes. It has at least this many while it is active.
+        description: The number of replicas that start when the function wakes from zero. Autoscaling does not go below it.
       - name: SlimFaas/Schedule
         type: JSON
         example: '{"TimeZoneID": "Europe/Paris", "Default": {"WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
