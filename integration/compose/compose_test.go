@@ -88,7 +88,7 @@ func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids [
 	return ids
 }
 
-// testReadmeExamples checks the behavior that README.md and docs/guides/docker.md show.
+// testReadmeExamples checks the behavior that README.md and docs/guides/docker.md describe.
 func testReadmeExamples(t *testing.T, s *stack) {
 	t.Run("sleeps and wakes", func(t *testing.T) {
 		eventually(t, "the container stops", func() error {

@@ -32,7 +32,7 @@ const (
 	demoImage     = "slimfaas/demo-function:dev"
 )
 
-// isFullRun reports whether to use the sizes quoted in docs/guides/docker.md rather than the smaller CI sizes.
+// isFullRun reports whether to use the sizes quoted in docs/reference/benchmarks.md, not the smaller CI sizes.
 func isFullRun() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
 
 // sizeForRun returns fullSize in a full run and ciSize otherwise.

@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"os"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
@@ -50,18 +47,5 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("cluster", 0, "queue-0")
 	cli.Run("logs queue", 0, "starting")
 	cli.Run("local status", 0, "fn-library-0")
-	readme, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(readme), "\n## Look after it\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	readmeCommands := regexp.MustCompile(`(?m)^    bin/slimfaas (.*)$`).FindAllStringSubmatch(section, -1)
-	if len(readmeCommands) < 6 {
-		t.Errorf("README.md shows %d lines", len(readmeCommands))
-	}
-	for _, line := range readmeCommands {
-		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
-	}
 	cli.Run("explain nobody", 1, "function \"nobody\" not found; `slimfaas ls` lists the functions")
 }

@@ -14,30 +14,39 @@ import (
 	"testing"
 )
 
-// readDocsSection returns the text of docs/guides/docker.md from heading to the next heading.
-func readDocsSection(t *testing.T, heading string) string {
+const (
+	composePage = "docs/getting-started/compose.md"
+	dockerPage  = "docs/guides/docker.md"
+)
+
+// readDocsBlock returns the first code block in the given language between a heading and the next heading.
+func readDocsBlock(t *testing.T, path, heading, language string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/guides/docker.md")
+	page, err := os.ReadFile("../../../" + path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, text, found := strings.Cut(string(page), "\n"+heading+"\n")
 	if !found {
-		t.Fatalf("docs/guides/docker.md has no heading %q", heading)
+		t.Fatalf("%s has no heading %q", path, heading)
 	}
-	return regexp.MustCompile(`(?m)^#`).Split(text, 2)[0]
+	section, _, _ := strings.Cut(text, "\n#")
+	block := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(section)
+	if block == nil {
+		t.Fatalf("%s has no %s block under %q", path, language, heading)
+	}
+	return block[1]
 }
 
-// runDocumentedCommands runs the indented commands in text in order and returns their output by command line.
+// runDocumentedCommands runs each line of text in order and returns the outputs by command line.
 // It retries curl commands until they succeed, as a reader would while the system starts.
 func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 	t.Helper()
 	// The shell function maps `docker compose` to $COMPOSE, which may be docker-compose.
 	const shellFunctions = `docker() { if [ "$1" = compose ]; then shift; $COMPOSE "$@"; else command docker "$@"; fi; }; curl() { command curl -sSf "$@"; }; `
 	outputs := map[string]string{}
-	text = regexp.MustCompile("(?s)```.*?```").ReplaceAllString(text, "") // fenced blocks hold files, not commands
-	for _, found := range regexp.MustCompile(`(?m)^    (\S.*)$`).FindAllStringSubmatch(text, -1) {
-		line := strings.ReplaceAll(found[1], "/var/run/docker.sock:", engineSocket()+":")
+	for documented := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+		line := strings.ReplaceAll(documented, "/var/run/docker.sock:", engineSocket()+":")
 		line = strings.Replace(line, "exec slimfaas", "exec -T slimfaas", 1) // there is no terminal here
 		eventually(t, line, func() error {
 			command := exec.CommandContext(t.Context(), "bash", "-c", shellFunctions+line)
@@ -48,7 +57,7 @@ func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 			if err != nil && !strings.HasPrefix(line, "curl") {
 				t.Fatalf("%s: %v\n%s", line, err, stderr.String())
 			}
-			outputs[found[1]] = string(out)
+			outputs[documented] = string(out)
 			return err
 		})
 	}
@@ -56,12 +65,9 @@ func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 }
 
 func TestDocsExampleWithOwnComposeFile(t *testing.T) {
-	text := readDocsSection(t, "## Your own compose file")
-	file := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(text)
-	if file == nil {
-		t.Fatal("there is no compose file")
-	}
-	yaml := strings.ReplaceAll(file[1], "your/shop", demoImage+"\n    pull_policy: never")
+	file := readDocsBlock(t, composePage, "## Add SlimFaas to the Compose file", "yaml")
+	commands := readDocsBlock(t, composePage, "## Start it and call the service", "sh")
+	yaml := strings.ReplaceAll(file, "your/shop", demoImage+"\n    pull_policy: never")
 	yaml = strings.ReplaceAll(yaml, "/var/run/docker.sock:", engineSocket()+":")
 	yaml = strings.ReplaceAll(yaml, `"300"`, `"3"`) // shorten the idle timeout
 	dir := filepath.Join(t.TempDir(), "shop")
@@ -73,7 +79,7 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 	}
 	argv := strings.Fields(os.Getenv("COMPOSE"))
 	t.Cleanup(func() { runCommand(t, dir, argv[0], append(argv[1:], "down", "-v")...) })
-	outputs := runDocumentedCommands(t, dir, text)
+	outputs := runDocumentedCommands(t, dir, commands)
 	var sawExplanation bool
 	for line, out := range outputs {
 		sawExplanation = sawExplanation || strings.Contains(line, "explain shop") && strings.HasPrefix(out, "shop ")
@@ -117,7 +123,7 @@ func TestDocsExampleWithoutComposeFile(t *testing.T) {
 		docker(t, "rm", "-f", "-v", "slimfaas", "hello")
 		docker(t, "volume", "rm", "slimfaas")
 	})
-	outputs := runDocumentedCommands(t, t.TempDir(), readDocsSection(t, "### Without a compose file"))
+	outputs := runDocumentedCommands(t, t.TempDir(), readDocsBlock(t, dockerPage, "## Run without Compose", "sh"))
 	if body := outputs["curl http://localhost:30021/function/hello/hello/world"]; body != "Hello world\n" {
 		t.Errorf("the function returned %q", body)
 	}

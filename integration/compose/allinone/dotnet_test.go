@@ -16,7 +16,7 @@ import (
 // project is the Compose project name.
 const project = "upstream-e2e"
 
-// useAllInOneImage edits the compose file of SlimFaas for .NET as docs/guides/docker.md describes: the slimfaas
+// useAllInOneImage edits the compose file of SlimFaas for .NET as the migration guide describes: the slimfaas
 // service uses our image instead of being built.
 func useAllInOneImage(t *testing.T, text string) string {
 	t.Helper()
