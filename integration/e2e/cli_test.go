@@ -27,7 +27,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 
 	callID := cli.Run("call library /hello/later --async", 0, "")
 	cli.Run("calls "+callID+" --wait", 0, "Succeeded")
-	cli.Run("calls library", 0, "No pending calls.")
+	cli.Run("calls library", 0, "No pending async calls.")
 	deadLetterID := cli.Run("call library /status/400 --async", 0, "")
 	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
 	cli.Run("dead-letters list", 0, deadLetterID)

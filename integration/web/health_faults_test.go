@@ -18,7 +18,7 @@ type healthFault struct {
 
 // faultGroups groups the faults that can be active together without masking each other.
 var faultGroups = [][]healthFault{{
-	{"slow-start", "newcomer", "newcomer is slow to start.", 10 * time.Second, func(s faultyStack) func() {
+	{"slow-start", "newcomer", "newcomer is not ready.", 10 * time.Second, func(s faultyStack) func() {
 		return s.injectBlockedStart("newcomer")
 	}},
 	{"stuck", "single", "Calls to single are stuck.", 10 * time.Second, faultyStack.injectStuckQueue},

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,8 +49,12 @@ func (c *asyncCall) tableRow() []string {
 	if c.LastError != nil {
 		lastOutcome = *c.LastError
 	}
+	attempts := strconv.Itoa(c.Attempts)
+	if c.FinishedAt == nil { // a finished call has no attempts left, whatever its limit was
+		attempts += " of " + strconv.Itoa(c.MaxAttempts)
+	}
 	return []string{
-		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Attempts, c.MaxAttempts), relativeTime(c.EnqueuedAt),
+		c.ID, c.Function, c.State, attempts, relativeTime(c.EnqueuedAt),
 		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastOutcome, c.Method, c.Path,
 	}
 }
@@ -163,11 +168,27 @@ With an ID, show the status of that call. Calls that failed permanently are list
 				return PrintJSON(c.OutOrStdout(), resp)
 			case len(args) == 1 && string(resp) == "[]" && !e.hasFunction(ctx, args[0]):
 				return e.UnknownFunctionError(ctx, args[0])
+			case string(resp) == "[]":
+				defer e.printDeadLettersHint(ctx, c, query.Get("function"))
 			}
-			return printCalls(c, resp, callListHeader("NEXT ATTEMPT"), *limit, "No pending calls.")
+			return printCalls(c, resp, callListHeader("NEXT ATTEMPT"), *limit, "No pending async calls.")
 		})
 	}
 	return c
+}
+
+// printDeadLettersHint mentions the dead letters of the named function, or of all functions if name is empty,
+// because a call that is not pending may have failed.
+func (e *Edge) printDeadLettersHint(ctx context.Context, c *cobra.Command, name string) {
+	listing, _ := e.fetchOverview(ctx, name) // the hint is optional
+	var count uint64
+	for i := range listing.Functions {
+		count += listing.Functions[i].DeadLetters
+	}
+	if count > 0 {
+		fmt.Fprintf(c.ErrOrStderr(), "%s failed permanently; see `%s`.\n",
+			pluralize(count, "async call"), strings.TrimSpace(c.Root().Name()+" dead-letters ls "+name))
+	}
 }
 
 // cancelCalls cancels the async calls that query selects, and prints how many there were. The function's name

@@ -120,7 +120,7 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 	}{
 		{"ls", 0, "fib       Asleep  0/0    Public      no recent calls", ""},
 		{"ls --json", 0, `"State": "Asleep"`, ""},
-		{"explain fib", 0, "fib is not ready yet: fib-0: no such image.\n", ""},
+		{"explain fib", 0, "fib is not ready: fib-0: no such image.\n", ""},
 		{"explain fib", 0, "  Not ready:  fib-0: no such image\n              fib-1: the same\n", ""},
 		{"explain fib", 0, "  Replicas:     1 desired, 1 starting\n  Reason:       calls wait\n" +
 			"  Calls:        2 waiting for a replica\n  Last active:  1m1s ago\n", ""},

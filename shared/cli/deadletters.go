@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
@@ -22,10 +23,19 @@ func (cs commandSet) deadLettersCommand() *cobra.Command {
 		Short: "List, retry or delete async calls that failed permanently",
 		Long: `A dead letter is an async call that failed permanently. SlimFaas keeps its request, so that you can
 retry it after fixing the cause.`,
-		Example: `  slimfaas dead-letters ls
-  slimfaas dead-letters redrive api   # retry all dead letters of api
-  slimfaas dead-letters rm api --all  # delete them`,
+		Example: `  slimfaas dead-letters list             # or: ls
+  slimfaas dead-letters redrive api      # retry all dead letters of api
+  slimfaas dead-letters purge api --all  # delete them; or: rm`,
 	})
+	runParent := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		c.SuggestionsMinimumDistance = 2 // as in UnknownCommandError
+		if len(args) == 1 && len(c.SuggestionsFor(args[0])) == 0 {
+			return program.UsageErrorf("unknown command %q; to list the dead letters of a function, run `%s ls %s`",
+				args[0], c.CommandPath(), printable.Escape(args[0]))
+		}
+		return runParent(c, args)
+	}
 	c.AddCommand(cs.listDeadLettersCommand(), cs.redriveCommand(), cs.purgeCommand())
 	return c
 }
@@ -56,7 +66,13 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 			case len(args) == 1 && len(deadLetters) == 0 && !e.hasFunction(ctx, args[0]):
 				return e.UnknownFunctionError(ctx, args[0])
 			}
-			return printCalls(c, resp, callListHeader("FAILED"), *limit, "No dead letters found.")
+			err = printCalls(c, resp, callListHeader("FAILED"), *limit, "No dead letters found.")
+			if err == nil && len(deadLetters) > 0 {
+				fmt.Fprintf(c.ErrOrStderr(), "\nRun `%[1]s logs %[2]s` to find the cause. "+
+					"After fixing it, retry with `%[1]s dead-letters redrive %[2]s`.\n",
+					c.Root().Name(), append(args, "FUNCTION")[0])
+			}
+			return err
 		})
 	}
 	return c

@@ -75,7 +75,7 @@ func (cs commandSet) doctorCommand() *cobra.Command {
 		Long: `Check the installation, and show how to fix each problem. This finds crash loops, replicas that do not
 become ready, failing calls, dead letters, and invalid or misspelt annotations. It also checks versions, the
 queue, disks, clocks, certificates, Kubernetes permissions, and settings that are unsafe in production. Unsafe
-settings are no problem on an edge that listens only on loopback and has no trusted proxy.
+settings are not reported if SlimFaas is reachable only from this machine (loopback, and no trusted proxy).
 
 The checks change nothing and wake no function. The exit status is 1 if there is a problem.`,
 		Example: `  slimfaas doctor

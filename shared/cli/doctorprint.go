@@ -63,7 +63,8 @@ func (c doctorCheck) printProblems(out io.Writer, root *cobra.Command) {
 			continue
 		}
 		printedByKind[p.Kind]++
-		fmt.Fprintf(out, "\n%s: %s [%s]\n  %s\n  Fix: %s\n", p.Severity, printable.Escape(p.Text), printable.Escape(p.Kind),
+		fmt.Fprintf(out, "\n%s: %s [%s]\n  %s\n  Next step: %s\n",
+			p.Severity, printable.Escape(p.Text), printable.Escape(p.Kind),
 			printable.Escape(p.Reason), withProgramName(root, printable.Escape(p.Remedy)))
 	}
 	if omittedCount > 0 {

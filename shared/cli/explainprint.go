@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,20 +38,13 @@ func (result *explanation) print(out io.Writer, listing *overview, programName s
 	}
 	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
 		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
-	next := result.ChangeCondition
-	if sleepsIn := formatSleepsIn(result.sleepsInMs(), 0); sleepsIn != "" {
-		next = sleepsIn + " unless it is called"
-	}
-	if listed.State == "Crashing" && result.Pause == nil {
-		next = "is restarted after a delay; " + next
-	}
 	for _, section := range []struct {
 		title string
 		rows  labeledRows
 	}{
-		{"", result.summaryRows(functionURL, next)},
+		{"", result.summaryRows(functionURL, result.describeNext(listed.State))},
 		{"\nProblems:\n", result.problemRows(&listed, programName)},
-		{"\nDetails:\n", result.detailRows()},
+		{"\nDetails:\n", result.detailRows(listed.State)},
 	} {
 		if len(section.rows) == 0 {
 			continue
@@ -75,7 +69,7 @@ func (result *explanation) describeState(listedState string) string {
 	case len(result.Problems) > 0:
 		return "is misconfigured"
 	case result.Replicas.Desired > 0:
-		return "is not ready yet"
+		return "is not ready"
 	}
 	return "is asleep"
 }
@@ -83,11 +77,31 @@ func (result *explanation) describeState(listedState string) string {
 // describeCause says why the function is in its state. If it fails to start, that matters more than why it was
 // woken.
 func (result *explanation) describeCause(listedState string) string {
-	failsToStart := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Desired > 0
-	if failsToStart && result.Pause == nil && len(result.NotReadyReasons) > 0 {
+	if result.failsToStart(listedState) {
 		return result.NotReadyReasons[0]
 	}
 	return cmp.Or(function.DisplayReason(result.Reason), "reason unknown")
+}
+
+// failsToStart reports whether the function should be awake, but is not ready for a known reason.
+func (result *explanation) failsToStart(listedState string) bool {
+	isDown := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Desired > 0
+	return isDown && result.Pause == nil && len(result.NotReadyReasons) > 0
+}
+
+// describeNext says what happens to the function next.
+func (result *explanation) describeNext(listedState string) string {
+	next, minReplicas := result.ChangeCondition, result.Activity.MinReplicas
+	if sleepsIn := formatSleepsIn(result.sleepsInMs(), 0); sleepsIn != "" {
+		next = sleepsIn + " unless it is called"
+	}
+	if result.Reason == function.ReasonIdle && minReplicas > 0 && result.Replicas.Desired <= minReplicas {
+		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
+	}
+	if listedState == "Crashing" && result.Pause == nil {
+		next = "is restarted after a delay; " + next
+	}
+	return next
 }
 
 func (result *explanation) summaryRows(functionURL, next string) (rows labeledRows) {
@@ -97,6 +111,7 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	if seconds := result.Activity.IdleTimeoutSeconds; seconds != nil {
 		rows.add("Idle timeout", formatDuration(time.Duration(*seconds)*time.Second))
 	}
+	rows.add("Min replicas", strconv.Itoa(result.Activity.MinReplicas))
 	rows.add("Depends on", cmp.Or(strings.Join(result.Activity.DependsOn, ", "), "none"))
 	rows.add("Next", next)
 	return rows
@@ -104,11 +119,16 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 
 func (result *explanation) problemRows(listed *listedFunction, programName string) (rows labeledRows) {
 	var commands []string
-	if listed.Trouble != deadLettersIssueKind {
+	// The first line of the output already says that a function fails to start, and why.
+	isInFirstLine := result.failsToStart(listed.State)
+	isStartIssue := listed.Trouble == crashingIssueKind || listed.Trouble == slowStartIssueKind
+	if listed.Trouble != deadLettersIssueKind && (!isInFirstLine || !isStartIssue) {
 		rows.add("Health", listed.TroubleText)
 	}
 	rows.add("Error", result.Problems...)
-	rows.add("Not ready", result.NotReadyReasons...)
+	if !isInFirstLine || len(result.NotReadyReasons) > 1 {
+		rows.add("Not ready", result.NotReadyReasons...)
+	}
 	rows.add("Warning", result.Warnings...)
 	if len(result.NotReadyReasons) > 0 || len(result.Problems) == 0 && listed.needsExplanation() {
 		commands = append(commands, programName+" logs "+result.Function)
@@ -117,17 +137,15 @@ func (result *explanation) problemRows(listed *listedFunction, programName strin
 		rows.add("Dead letters", pluralize(listed.DeadLetters, "async call")+" failed permanently")
 		commands = append(commands, programName+" dead-letters ls "+result.Function)
 	}
-	if len(rows) > 0 {
-		rows.add("See also", commands...)
-	}
+	rows.add("See also", commands...)
 	return rows
 }
 
-func (result *explanation) detailRows() (rows labeledRows) {
+func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	activity := &result.Activity
 	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Desired, "ready", result.Replicas.Ready,
 		"starting", result.Replicas.Starting, "draining", result.Replicas.Draining))
-	if result.describeCause("") != function.DisplayReason(result.Reason) {
+	if result.failsToStart(listedState) && result.Reason != function.ReasonIdle {
 		rows.add("Reason", function.DisplayReason(result.Reason))
 	}
 	rows.add("Scaled by", result.ExternalAutoscaler)

@@ -105,8 +105,8 @@ func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls [FUNCTION]",
 		Short: "List functions with their state, URL and problems",
-		Long: `List the functions with their state, ready and desired replicas, and URL. Problems follow the table,
-each with the command to run next.`,
+		Long: `List the functions with their state, ready and desired replicas, and URL. Any problems are listed
+below the table, each with the command to run next.`,
 		Example: `  slimfaas ls
   slimfaas ls api      # one function
   slimfaas ls --watch  # print again after each change`,

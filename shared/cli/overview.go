@@ -22,8 +22,15 @@ import (
 // API calls troubles. The issues are omitted by older edges and for callers that are not operators.
 const overviewPath = "/?troubles"
 
-// deadLettersIssueKind is the Trouble of a function whose worst problem is that it has dead letters.
-const deadLettersIssueKind = "dead-letters"
+// Values of a function's Trouble, which is the kind of its worst problem.
+const (
+	crashingIssueKind    = "crashing"
+	slowStartIssueKind   = "slow-start"
+	deadLettersIssueKind = "dead-letters"
+)
+
+// annotationWarningPrefix begins the WHY column of a function that has a warning and no other problem.
+const annotationWarningPrefix = "has an annotation warning; "
 
 // healthIssue is a problem that the edge has detected, described for users.
 type healthIssue struct {
@@ -152,6 +159,8 @@ func (o *overview) functionRows() [][]string {
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
 		if f.TroubleText != "" {
 			reason = strings.TrimSuffix(strings.TrimPrefix(f.TroubleText, f.Name+" "), ".") + "; " + reason
+		} else if f.Warning != "" {
+			reason = annotationWarningPrefix + reason
 		}
 		if f.needsExplanation() {
 			reason = truncate(reason, maxProblemWidth)

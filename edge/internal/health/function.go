@@ -87,7 +87,7 @@ func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	issue := Issue{
-		Kind: SlowStart, Severity: Warning, Text: f.Name + " is slow to start.",
+		Kind: SlowStart, Severity: Warning, Text: f.Name + " is not ready.",
 		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(threshold)),
 		Remedy: fmt.Sprintf("Run `slimfaas explain %[1]s` to see what it is waiting for, "+
 			"and `slimfaas logs %[1]s` to see its output.", f.Name),
@@ -154,8 +154,8 @@ func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 		Kind: DeadLetters, Severity: Warning, deadLetterCount: f.DeadLetters,
 		Text:   fmt.Sprintf("%d async %s to %s failed permanently.", f.DeadLetters, noun, f.Name),
 		Reason: fmt.Sprintf("The queue keeps %s.", keptAs),
-		Remedy: fmt.Sprintf("Run `slimfaas dead-letters list %[1]s` to see why, "+
-			"and `slimfaas dead-letters redrive %[1]s` to retry the %[2]s.", f.Name, noun),
+		Remedy: fmt.Sprintf("Find the cause with `slimfaas dead-letters ls %[1]s` and `slimfaas logs %[1]s`. "+
+			"After fixing it, retry the %[2]s with `slimfaas dead-letters redrive %[1]s`.", f.Name, noun),
 	}, true
 }
 

@@ -86,7 +86,7 @@ func TestFunctionIssues(t *testing.T) {
 		"first start within the threshold": {Function{StartingSince: secondsAgo(10)}, ""},
 		"slow start with a pending request": {Function{
 			StartingSince: secondsAgo(11), PendingSince: secondsAgo(11),
-		}, "bad: f is slow to start."},
+		}, "bad: f is not ready."},
 		"start under twice its typical time": {Function{
 			StartingSince: secondsAgo(119), TypicalStartTime: time.Minute, OldestAsyncDueAt: secondsAgo(119),
 		}, ""},

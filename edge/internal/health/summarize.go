@@ -28,7 +28,7 @@ var mergedTextFormats = map[Kind]string{
 	Crashing:           "%d functions are crashing.",
 	InvalidAnnotations: "%d functions have invalid annotations.",
 	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
-	SlowStart:          "%d functions are slow to start.",
+	SlowStart:          "%d functions are not ready.",
 	CallsStuck:         "Calls to %d functions are stuck.",
 	ScheduleFailing:    "Schedules of %d jobs are failing.",
 }
@@ -47,7 +47,8 @@ func mergeIssues(sameKind []Issue) Issue {
 	if issue.Kind == DeadLetters {
 		issue.Text = fmt.Sprintf("%d async calls to %d functions failed permanently.", deadLetterCount, len(sameKind))
 		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
-		issue.Remedy = "Run `slimfaas dead-letters list` to see why, and `slimfaas dead-letters redrive NAME` to retry them."
+		issue.Remedy = "Find the causes with `slimfaas dead-letters ls` and `slimfaas logs NAME`. " +
+			"After fixing them, retry the calls with `slimfaas dead-letters redrive NAME`."
 	} else {
 		issue.Text = fmt.Sprintf(mergedTextFormats[issue.Kind], len(sameKind))
 	}
