@@ -58,8 +58,10 @@ func execShell(home string) error {
 	); err != nil {
 		return err
 	}
-	return unix.Exec("/bin/bash", []string{"bash"},
-		[]string{"HOME=/home/you", "LANG=C.UTF-8", "TZ=UTC", "PATH=/home/you/bin:" + os.Getenv("PATH")})
+	// Stacks reserve their ports with lock files in TMPDIR, so each network namespace needs its own.
+	return unix.Exec("/bin/bash", []string{"bash"}, []string{
+		"HOME=/home/you", "TMPDIR=/home", "LANG=C.UTF-8", "TZ=UTC", "PATH=/home/you/bin:" + os.Getenv("PATH"),
+	})
 }
 
 // shell is a running bash that executes one command at a time.
