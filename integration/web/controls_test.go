@@ -3,6 +3,7 @@ package web
 import (
 	"fmt"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/cdproto/input"
@@ -86,6 +87,9 @@ func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	if linkURL, err := url.Parse(link); err != nil || "http://127.0.0.1:"+linkURL.Port() != c.URL(0) {
 		t.Fatalf("the link leads to %s, and the functions are at %s: %v", link, c.URL(0), err)
+	}
+	if !strings.HasPrefix(link, "http://handled.localhost:") {
+		t.Errorf("the link leads to %s, want the function's host name", link)
 	}
 	page.waitFor("the row has the same link", jsRow("handled")+".querySelector('.url a').href === "+jsString(link))
 	for _, text := range []string{link, "slimfaas call handled /", "curl -i " + c.URL(0) + "/function/handled/"} {

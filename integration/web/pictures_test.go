@@ -131,7 +131,8 @@ func TestPictures(t *testing.T) {
 	p.waitFor("the logs are followed", jsClickButton("Follow"))
 	p.waitFor("both replicas have printed",
 		jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
-	p.waitFor("the table has its head at its top", "scrollTo(0, 0), true")
+	p.waitFor("the table has its head at its top",
+		"scrollTo(0, 0), document.querySelector('.filters').style.visibility = 'hidden', true")
 	saveLightAndDark("function", 1280, 960, "table")
 	p.waitFor("a call opens",
 		"document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")

@@ -93,11 +93,15 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 	functions := c.Functions.All()
 	c.sampleCallCounts(functions, now)
 	snapshot := Snapshot{NowUnixMs: now.UnixMilli(), System: system, Functions: make([]FunctionRow, 0, len(functions))}
+	snapshot.Hosts = map[string]string{}
 	healthInput := c.systemHealthInput(system, queueStats, now)
 	healthInput.Functions = make([]health.Function, 0, len(functions))
 	for _, f := range functions {
 		row := DescribeFunction(f)
 		row.Reason = function.DisplayReason(row.Reason)
+		if host := HostOf(f); host != "" {
+			snapshot.Hosts[row.Name] = host
+		}
 		totalLoad := c.localLoad(f, now)
 		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
 		row.InFlight, row.PendingRequests, row.Streams = totalLoad.inFlight, totalLoad.pendingRequests, totalLoad.streams
@@ -191,7 +195,6 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
-	row.Host = HostOf(f)
 	if warnings := record.GetWarnings(); len(warnings) > 0 {
 		row.Warning = warnings[0]
 	}

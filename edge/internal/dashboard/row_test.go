@@ -19,8 +19,11 @@ func TestSnapshotHasAddressAndWarning(t *testing.T) {
 	if system := snapshot.System; system.PublicPort != 8443 || !system.PublicTLS {
 		t.Errorf("System = %+v, want port 8443 with TLS", system)
 	}
-	if row := snapshot.Functions[0]; row.Host != "shop.example.org" || row.Warning != "first" {
-		t.Errorf("row = %+v, want the host without a wildcard and the first warning", row)
+	if host := snapshot.Hosts["shop"]; host != "shop.example.org" {
+		t.Errorf("host = %q, want the one without a wildcard", host)
+	}
+	if warning := snapshot.Functions[0].Warning; warning != "first" {
+		t.Errorf("Warning = %q, want the first", warning)
 	}
 }
 

@@ -37,8 +37,6 @@ type FunctionRow struct {
 	IssueText string      `json:"TroubleText,omitempty"`
 	// Warning is the first warning about the function's annotations, such as a misspelt name.
 	Warning string `json:"Warning,omitempty"`
-	// Host is the host name at which the function is served, or empty if it has none.
-	Host string `json:"Host,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
@@ -88,6 +86,9 @@ type Snapshot struct {
 	System    System         `json:"System"`
 	Issues    []health.Issue `json:"Troubles"` // one per kind, most severe first
 	Functions []FunctionRow  `json:"Functions"`
+	// Hosts maps each function that has a host name to that name. It is not part of the rows, which are sent
+	// again with every change of load.
+	Hosts map[string]string `json:"Hosts,omitempty"`
 
 	allIssues []health.Issue // every issue; Issues merges those of one kind
 }
@@ -100,6 +101,8 @@ type snapshotDelta struct {
 	RemovedFunctions []string      `json:"Gone,omitempty"`
 	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
 	Issues []health.Issue `json:"Troubles,omitzero"`
+	// Hosts has the host names that have changed. An empty one has been removed.
+	Hosts map[string]string `json:"Hosts,omitempty"`
 }
 
 // diff returns the changes since an earlier snapshot. changed is false if only the time differs.
@@ -111,6 +114,7 @@ func (s Snapshot) diff(earlier Snapshot) (delta snapshotDelta, changed bool) {
 	if !slices.Equal(s.Issues, earlier.Issues) {
 		delta.Issues = append([]health.Issue{}, s.Issues...)
 	}
+	delta.Hosts = diffHosts(s.Hosts, earlier.Hosts)
 	earlierRows := earlier.Functions
 	for _, row := range s.Functions {
 		for len(earlierRows) > 0 && earlierRows[0].Name < row.Name {
@@ -129,7 +133,22 @@ func (s Snapshot) diff(earlier Snapshot) (delta snapshotDelta, changed bool) {
 		delta.RemovedFunctions = append(delta.RemovedFunctions, row.Name)
 	}
 	return delta, delta.System != nil || delta.Issues != nil || len(delta.ChangedFunctions) > 0 ||
-		len(delta.RemovedFunctions) > 0
+		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0
+}
+
+func diffHosts(current, earlier map[string]string) map[string]string {
+	changed := map[string]string{}
+	for name, host := range current {
+		if earlier[name] != host {
+			changed[name] = host
+		}
+	}
+	for name := range earlier {
+		if current[name] == "" {
+			changed[name] = ""
+		}
+	}
+	return changed
 }
 
 func unixMilliOrZero(t time.Time) int64 {

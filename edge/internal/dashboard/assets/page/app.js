@@ -126,7 +126,7 @@ class Page extends Component {
       ${(find || (view && view !== "all")) && html`<${parts.BulkActions} functions=${rows} />`}
       <${Table} rows=${rows} limit=${limit} more=${() => this.setState({ limit: limit + pageSize })} sort=${sort}
         open=${open} detail=${parts.FunctionDetails} call=${call} range=${range} now=${now}
-        system=${seen.system} issues=${seen.issues} />
+        system=${seen.system} hosts=${seen.hosts} issues=${seen.issues} />
       ${rows.length === 0 && all.length > 0 && html`<p class="more">No functions match the filter.</p>`}
       ${all.length > 0 && rows.length <= limit && html`
         <div class="metrics card"><${parts.Metrics} range=${range} /></div>`}

@@ -1,7 +1,7 @@
 import { Component, html } from "./preact-htm.js";
 import { formatPeriod, ticks } from "./axis.js";
 import { columns } from "./columns.js";
-import { formatDecimal, formatDuration, formatLatency, pluralize } from "./format.js";
+import { formatDecimal, formatDuration, formatLatency } from "./format.js";
 
 const formatTotal = (n) => formatDecimal(Math.round(n));
 
@@ -15,8 +15,9 @@ const durationChart = (title, prefix, count, noun) => ({
   },
   note(c) {
     const samples = c[`${prefix}Samples`];
-    if (samples > 0 && samples < c[count]) return `${samples} of ${pluralize(c[count], noun)}`;
-    return c[count] ? pluralize(c[count], noun) : `no ${noun}s`;
+    const total = c[count] === 1 ? `1 ${noun}` : `${formatTotal(c[count])} ${noun}s`;
+    if (samples > 0 && samples < c[count]) return `${formatTotal(samples)} of ${total}`;
+    return c[count] ? total : `no ${noun}s`;
   },
 });
 
@@ -77,8 +78,7 @@ export class Charts extends Component {
     const top = Math.max(0, ...values.flat().map(([, value]) => value));
     const shown = all[selected] ?? history.Total;
     const i = selected < 0 ? all.length - 1 : selected;
-    const texts = [...values[i].map(([label, value]) => `${label} ${format(value)}`.trim()), note(all[i])];
-    const valueText = texts.filter(Boolean).join(", ");
+    const valueText = values[i].map(([label, value]) => `${label} ${format(value)}`.trim()).join(", ") || note(all[i]);
     const hasGreyBars = values.some((column) => column[0]?.[0] === "mean") && series(shown)[0]?.[0] !== "mean";
     const point = (event) => this.handlePointer(event, name, all);
     const clear = () => this.state.active === name && this.setState({ at: null, active: "" });
@@ -92,7 +92,7 @@ export class Charts extends Component {
           ${series(shown).length === 0 && html`<strong>–</strong>`}
         </p>
         <p class="scale">
-          ${top > 0 && `${format(top)}${isSum ? ` per ${formatDuration(0, width)}` : ""}`}
+          ${top > 0 && `max ${format(top)}${isSum ? ` per ${formatDuration(0, width)}` : ""}`}
           ${hasGreyBars && html`<small class="mean">mean</small>`}
         </p>
         <div role="slider" tabindex="0" aria-label=${`${title} of ${scope} over time`}

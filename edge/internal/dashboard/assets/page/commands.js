@@ -37,7 +37,7 @@ export class Copy extends Component {
 export function Commands({ name, system }) {
   const commands = [
     `slimfaas call ${name} /`, `slimfaas call ${name} / --async`, `slimfaas logs ${name} -f`,
-    `slimfaas explain ${name}`, system.Port && `curl -i ${addressOf({ Name: name }, system)}`,
+    `slimfaas explain ${name}`, system.Port && `curl -i ${addressOf(name, "", system)}`,
   ];
   return html`
     <div class="commands">

@@ -17,10 +17,10 @@ export function go(change) {
 
 // addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
 // own port must not be used, because a function's scripts would have operator permissions there.
-export function addressOf({ Name, Host }, { Port, TLS }) {
+export function addressOf(name, host, { Port, TLS }) {
   const scheme = TLS ? "https" : "http";
   const isLocal = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
-  const hostIsReachable = Host?.endsWith(".localhost") ? isLocal && Port : Host;
-  if (hostIsReachable) return `${scheme}://${Host}${Port ? `:${Port}` : ""}/`;
-  return Port ? `${scheme}://${location.hostname}:${Port}/function/${Name}/` : "";
+  const hostIsReachable = host?.endsWith(".localhost") ? isLocal && Port : host;
+  if (hostIsReachable) return `${scheme}://${host}${Port ? `:${Port}` : ""}/`;
+  return Port ? `${scheme}://${location.hostname}:${Port}/function/${name}/` : "";
 }

@@ -168,7 +168,7 @@ export function Filters({ all, view, find }) {
 }
 
 // Table lists the first limit rows. The function named open is expanded with the component detail.
-export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, issues }) {
+export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, hosts, issues }) {
   const title = (name, text, about) => {
     const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
     return html`
@@ -180,7 +180,8 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
   const row = (f) => html`
     <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
-      address=${addressOf(f, system)} issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
+      address=${addressOf(f.Name, hosts.get(f.Name), system)} issue=${issueOf(f, issues)}
+      now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
   `;
   return html`
