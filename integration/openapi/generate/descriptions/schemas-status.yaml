@@ -84,7 +84,7 @@ schemas:
     text: Where users reach a function.
     fields:
       Port: &publicPort The public port, as seen from outside the edge's container.
-      Host: &host The function's own host name (`SlimFaas/Host`).
+      Host: The function's own host name (`SlimFaas/Host`).
       TLS: &publicTLS True if the public port serves HTTPS.
   HealthCheck:
     go: edge/internal/health.Check
@@ -441,6 +441,7 @@ schemas:
       System: The state of the SlimFaas components.
       Troubles: The current health issues, one of each kind, most severe first.
       Functions: All functions.
+      Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
   SnapshotChange:
     go: edge/internal/dashboard.snapshotDelta
     text: What has changed since the previous event.
@@ -449,6 +450,7 @@ schemas:
       System: The state of the SlimFaas components, if it has changed.
       Functions: The functions that were added or changed.
       Gone: The names of the functions that were removed.
+      Hosts: The host names that have changed, by function name. An empty one was removed.
       Troubles: The complete list of health issues, if it has changed.
   SnapshotSystem:
     go: edge/internal/dashboard.System
@@ -476,7 +478,6 @@ schemas:
       Trouble: *issueKind
       TroubleText: *issueText
       Warning: *warning
-      Host: *host
       SleepsAt: *sleepsAt
       Takes: While the function starts, its usual cold start time in milliseconds.
       Running: *ready
