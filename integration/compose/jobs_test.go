@@ -80,7 +80,7 @@ func testJobsExample(t *testing.T, s *stack) {
 	}
 	t.Cleanup(func() { compose("down") })
 	id, commandsRun := "", 0
-	for _, match := range regexp.MustCompile(`(?m)^    ((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(
+	for _, match := range regexp.MustCompile(`(?m)^((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(
 		section, -1) {
 		command, wantOutput := match[1], match[2]
 		commandsRun++

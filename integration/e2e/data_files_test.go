@@ -42,9 +42,6 @@ func testStoreCapacity(data harness.DataClient) {
 		Size: size, Seed: 2}
 	data.MustPutFile(firstFile, size, "")
 	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
-		// Delete the counter from the docs/guides/data.md example. It expires soon, which would turn the 413 into a
-		// 429.
-		data.Expect("DELETE sets/visits", "", 204, "")
 		if got := data.UploadStatusBeforeBody("second", size); got != http.StatusRequestEntityTooLarge {
 			return fmt.Errorf("%d", got)
 		}

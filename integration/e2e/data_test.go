@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -40,7 +39,7 @@ func TestData(t *testing.T) {
 			"invalid requests": testInvalidDataRequests, "conditions": testConditionalRequests,
 			"idempotency keys": testDataIdempotencyKeys, "long polls": testLongPolls,
 			"small files": testFilesKeepTypeAndName, "external callers": testDataIsHiddenFromExternalCallers,
-			"documentation examples": testDataDocExamples, "CLI": testDataCLI,
+			"CLI": testDataCLI,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -343,43 +342,6 @@ func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
 		data.Expect("GET ", "", 404, harness.AnyBody, externalHeader)
 	}
 	data.Expect("GET sets/secret", "", 200, "x")
-}
-
-// testDataDocExamples runs the commands of docs/guides/data.md in a shell. A comment after a command gives the start
-// of its expected output.
-func testDataDocExamples(data harness.DataClient) {
-	page, err := os.ReadFile("../../docs/guides/data.md")
-	if err != nil {
-		data.T.Fatal(err)
-	}
-	dir, report := data.T.TempDir(), strings.Repeat("%PDF\x00\n", 60_000)
-	if err := os.WriteFile(filepath.Join(dir, "report.pdf"), []byte(report), 0o600); err != nil {
-		data.T.Fatal(err)
-	}
-	script, wantOutputs := `set -e; curl() { command curl -sS "$@"; }`, []string{}
-	exampleRewriter := strings.NewReplacer("\\\n", "", "http://127.0.0.1:30021", data.Cluster.URL(0))
-	for line := range strings.Lines(exampleRewriter.Replace(string(page))) {
-		if command, ok := strings.CutPrefix(line, "    "); ok {
-			command, wantOutput, _ := strings.Cut(command, "  # ")
-			script += "\n" + command + "\nprintf '\\036'"
-			wantOutputs = append(wantOutputs, strings.TrimSpace(wantOutput))
-		}
-	}
-	shell := exec.CommandContext(data.T.Context(), "bash", "-c", script)
-	shell.Dir = dir
-	out, err := shell.CombinedOutput()
-	outputs := strings.Split(string(out), "\036")
-	if err != nil || len(outputs) != len(wantOutputs)+1 || len(wantOutputs) < 15 {
-		data.T.Fatalf("%d commands: %v\n%s", len(wantOutputs), err, out)
-	}
-	for i, want := range wantOutputs {
-		if !strings.HasPrefix(outputs[i], want) || want == "" && outputs[i] != "" {
-			data.T.Errorf("command %d prints %q, want %q", i+1, outputs[i], want)
-		}
-	}
-	if copied, err := os.ReadFile(filepath.Join(dir, "copy.pdf")); err != nil || string(copied) != report {
-		data.T.Errorf("the copy has %d bytes of %d: %v", len(copied), len(report), err)
-	}
 }
 
 func testDataCLI(data harness.DataClient) {

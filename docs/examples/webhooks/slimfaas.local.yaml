@@ -1,7 +1,6 @@
 # Signed webhooks that are stored as async calls, and still verify when they are delivered late.
-#   (cd docs/examples/webhooks && npm install)
-#   make run MANIFEST=docs/examples/webhooks/slimfaas.local.yaml STATE=.slimfaas/webhooks
-#   then send webhooks to http://webhooks.localhost:30021/stripe and /standard
+# Run `npm install` and `slimfaas up` in this directory. Then send webhooks to
+# http://webhooks.localhost:30021/stripe and /standard. See docs/guides/webhooks.md.
 schemaVersion: 1
 name: webhooks
 
