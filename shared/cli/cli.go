@@ -79,7 +79,16 @@ func AsParentCommand(c *cobra.Command) *cobra.Command {
 // any.
 func UnknownCommandError(c *cobra.Command, word string) error {
 	c.SuggestionsMinimumDistance = 2 // maximum edit distance
-	if similar := c.SuggestionsFor(word); len(similar) > 0 {
+	var similar []string
+	for _, sub := range c.Commands() {
+		if slices.Contains(sub.SuggestFor, word) {
+			similar = append(similar, sub.Name())
+		}
+	}
+	if len(similar) == 0 { // a command with the same meaning beats one with a similar spelling
+		similar = c.SuggestionsFor(word)
+	}
+	if len(similar) > 0 {
 		// A command that is a prefix of the input is the likeliest match, so it is listed first.
 		if prefixMatch := slices.IndexFunc(similar, func(name string) bool {
 			return strings.HasPrefix(word, name)

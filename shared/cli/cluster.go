@@ -16,7 +16,7 @@ import (
 // calls.
 func (cs commandSet) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "cluster",
+		Use: "cluster", SuggestFor: []string{"info"},
 		Short: "Show the edges, queue nodes and leaders",
 		Long: `Show the components of the installation: the edges, which proxy calls, the queue nodes, which store the
 state, and the leading scaler, which sets replica counts.`,
@@ -68,7 +68,7 @@ state, and the leading scaler, which sets replica counts.`,
 			for _, edge := range cluster.Edges {
 				edges = append(edges, edge.Name)
 			}
-			const noLeader = "none; run `queue status` on a queue node (docs/operations/queue.md)"
+			const noLeader = "none; run `queue status` on a queue node (" + docsURL + "operations/queue.md)"
 			return PrintTable(c.OutOrStdout(), [][]string{
 				{"endpoint", e.url},
 				{"installation", cluster.Installation},

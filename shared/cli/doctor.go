@@ -70,7 +70,7 @@ type doctorProblem struct {
 
 func (cs commandSet) doctorCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "doctor",
+		Use: "doctor", SuggestFor: []string{"info"},
 		Short: "Check the installation, and show how to fix each problem",
 		Long: `Check the installation, and show how to fix each problem. This finds crash loops, replicas that do not
 become ready, failing calls, dead letters, and invalid or misspelt annotations. It also checks versions, the

@@ -38,12 +38,19 @@ func (result *explanation) print(out io.Writer, listing *overview, programName s
 	}
 	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
 		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
+	summary := result.summaryRows(functionURL, result.describeNext(listed.State))
+	problems, commands := result.problemRows(&listed, programName)
+	if len(problems) > 0 {
+		problems.add("See also", commands...)
+	} else {
+		summary.add("See also", commands...)
+	}
 	for _, section := range []struct {
 		title string
 		rows  labeledRows
 	}{
-		{"", result.summaryRows(functionURL, result.describeNext(listed.State))},
-		{"\nProblems:\n", result.problemRows(&listed, programName)},
+		{"", summary},
+		{"\nProblems:\n", problems},
 		{"\nDetails:\n", result.detailRows(listed.State)},
 	} {
 		if len(section.rows) == 0 {
@@ -117,8 +124,7 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	return rows
 }
 
-func (result *explanation) problemRows(listed *listedFunction, programName string) (rows labeledRows) {
-	var commands []string
+func (result *explanation) problemRows(listed *listedFunction, programName string) (rows labeledRows, commands []string) {
 	// The first line of the output already says that a function fails to start, and why.
 	isInFirstLine := result.failsToStart(listed.State)
 	isStartIssue := listed.Trouble == crashingIssueKind || listed.Trouble == slowStartIssueKind
@@ -137,8 +143,7 @@ func (result *explanation) problemRows(listed *listedFunction, programName strin
 		rows.add("Dead letters", pluralize(listed.DeadLetters, "async call")+" failed permanently")
 		commands = append(commands, programName+" dead-letters ls "+result.Function)
 	}
-	rows.add("See also", commands...)
-	return rows
+	return rows, commands
 }
 
 func (result *explanation) detailRows(listedState string) (rows labeledRows) {

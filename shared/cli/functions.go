@@ -131,6 +131,9 @@ below the table, each with the command to run next.`,
 			switch {
 			case err != nil:
 				return err
+			case name != "" && len(current.Functions) == 0 && c.Name() == "get":
+				return fmt.Errorf("no function or resource type is named %q%s; the types are functions, jobs, calls, "+
+					"dead-letters, workers and data", name, didYouMean(name, e.functionNames(ctx)))
 			case name != "" && len(current.Functions) == 0:
 				return e.UnknownFunctionError(ctx, name)
 			case *asJSON:

@@ -11,6 +11,9 @@ const HelpGroupSystem = helpGroupSystem
 
 const helpGroupSystem = "system"
 
+// docsURL is the base URL of the documentation.
+const docsURL = "https://github.com/slimfaas/slimfaas/blob/main/docs/"
+
 // helpGroups lists the commands by task, in the order in which --help shows them.
 var helpGroups = []struct {
 	id, title string

@@ -41,6 +41,7 @@ type liveFunction struct {
 	State     string `json:"State"`
 	Reason    string `json:"Why"`
 	IssueText string `json:"TroubleText"`
+	Warning   string `json:"Warning"` // the first warning about its annotations
 
 	// SleepsAtUnixMs is when the function scales to zero unless it is called again, or 0 if that is not
 	// expected.

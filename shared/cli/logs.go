@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/program"
@@ -68,7 +69,20 @@ func (cs commandSet) logsCommand() *cobra.Command {
 	c.Flags().StringVar(&opts.Since, "since", "", "only show lines newer than a duration (10m) or an RFC 3339 `time`")
 	c.Flags().BoolVarP(&opts.Timestamps, "timestamps", "t", false, "prefix each line with its time")
 	c.Flags().StringVar(&opts.Replica, "replica", "", "only show this replica of the function")
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		var unknown *pflag.NotExistError
+		if errors.As(err, &unknown) && (unknown.GetSpecifiedName() == "previous" || unknown.GetSpecifiedName() == "p") {
+			return program.UsageErrorf("there is no --previous flag: the log of a local process or Docker container " +
+				"already includes its earlier runs; on Kubernetes, use `kubectl logs --previous POD`")
+		}
+		return c.Root().FlagErrorFunc()(c, err)
+	})
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		name, _, err := parseResource(args[:1])
+		if err != nil {
+			return err
+		}
+		args[0] = name // RunE, and anything that wraps it, gets the name without function/ or job/
 		if _, err := logquery.ParseSince(opts.Since, time.Now()); err != nil {
 			return program.UsageErrorf("--%w", err)
 		}

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -43,8 +45,20 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 // didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
 	// Package typed has helpers for text that a user typed, such as a misspelled name.
-	if suggestion := typed.ClosestMatch(name, names); suggestion != "" && suggestion != name {
-		return " (did you mean " + suggestion + "?)"
+	suggestion := cmp.Or(findReplicaOwner(name, names), typed.ClosestMatch(name, names))
+	if suggestion == "" || suggestion == name {
+		return ""
 	}
-	return ""
+	return " (did you mean " + suggestion + "?)"
+}
+
+// findReplicaOwner returns the longest of names that replicaName is derived from, or "". The replicas of api
+// have names such as fn-api-0, api-7d9f8-x2x4z and shop-api-1.
+func findReplicaOwner(replicaName string, names []string) (owner string) {
+	for _, name := range names {
+		if len(name) > len(owner) && strings.Contains("-"+replicaName, "-"+name+"-") {
+			owner = name
+		}
+	}
+	return owner
 }

@@ -29,9 +29,6 @@ const (
 	deadLettersIssueKind = "dead-letters"
 )
 
-// annotationWarningPrefix begins the WHY column of a function that has a warning and no other problem.
-const annotationWarningPrefix = "has an annotation warning; "
-
 // healthIssue is a problem that the edge has detected, described for users.
 type healthIssue struct {
 	// Severity is "bad" for the most serious issues.
@@ -157,11 +154,7 @@ func (o *overview) functionRows() [][]string {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
-		if f.TroubleText != "" {
-			reason = strings.TrimSuffix(strings.TrimPrefix(f.TroubleText, f.Name+" "), ".") + "; " + reason
-		} else if f.Warning != "" {
-			reason = annotationWarningPrefix + reason
-		}
+		reason = prefixWithProblem(reason, f.Name, f.TroubleText, f.Warning)
 		if f.needsExplanation() {
 			reason = truncate(reason, maxProblemWidth)
 		}
@@ -169,6 +162,19 @@ func (o *overview) functionRows() [][]string {
 		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, o.functionURL(f)})
 	}
 	return rows
+}
+
+// prefixWithProblem returns the WHY column of the named function: its health issue or else its annotation
+// warning, if it has one, followed by reason.
+func prefixWithProblem(reason, name, issueText, warning string) string {
+	problem := strings.TrimSuffix(strings.TrimPrefix(issueText, name+" "), ".")
+	if problem == "" && warning != "" {
+		problem = "has an annotation warning"
+	}
+	if problem == "" || reason == "" {
+		return problem + reason
+	}
+	return problem + "; " + reason
 }
 
 // needsExplanation reports whether `explain` would tell the user more about a possible problem of f.

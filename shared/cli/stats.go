@@ -66,7 +66,7 @@ func (e *Edge) diagnoseStatsNotFound(ctx context.Context, optionalFunctionName [
 
 func (cs commandSet) historyCommand() *cobra.Command {
 	return configureStatsCommand(cs, &cobra.Command{
-		Use:   "history [FUNCTION]",
+		Use: "history [FUNCTION]", SuggestFor: []string{"stats"},
 		Short: "Show calls, errors, replicas and cold starts over time",
 		Example: `  slimfaas history
   slimfaas history api --range week`,
@@ -103,6 +103,7 @@ func printHistory(out io.Writer, h stats.History) error {
 	if err := PrintTable(out, rows); err != nil {
 		return err
 	}
+	fmt.Fprintln(out, "\nAn error is a call that got a 5xx status or no response; 4xx responses are not counted.")
 	if total.CallSamples < total.Calls || total.WakeSamples < total.Wakes {
 		fmt.Fprintf(out, "\nPercentiles cover %d of %d calls and %d of %d cold starts.\n"+
 			"The others were recorded by an older release, or their histograms did not fit in QUEUE_STATS_BYTES.\n",

@@ -24,6 +24,8 @@ replicas mean    1      ██
 cold starts      0      ··
 cold start mean  -      ··
 
+An error is a call that got a 5xx status or no response; 4xx responses are not counted.
+
 Percentiles cover 3 of 9 calls and 0 of 0 cold starts.
 The others were recorded by an older release, or their histograms did not fit in QUEUE_STATS_BYTES.
 `

@@ -24,7 +24,7 @@ const (
 // prints the table once.
 func (cs commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "top",
+		Use: "top", SuggestFor: []string{"stats"},
 		Short: "Show live traffic and problems",
 		Long: `Show the traffic and problems of all functions, updated every second. Press q or Ctrl-C to quit.
 If the output is not a terminal, print one snapshot.`,

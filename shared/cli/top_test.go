@@ -66,3 +66,20 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 		}
 	}
 }
+
+func TestTopShowsCausesAndAnnotationWarnings(t *testing.T) {
+	t.Parallel()
+	var frame topFrame
+	frame.Issues = []healthIssue{}
+	frame.Functions = []liveFunction{
+		{Name: "a", Warning: "unknown annotation"}, {Name: "b", IssueText: "b is not ready.", Reason: "wrong port"},
+	}
+	screen := fmt.Sprint(frame.render(120, 24))
+	for _, want := range []string{
+		"a has a warning: unknown annotation", "has an annotation warning", "is not ready; wrong port",
+	} {
+		if !strings.Contains(screen, want) {
+			t.Errorf("%q is missing from %s", want, screen)
+		}
+	}
+}

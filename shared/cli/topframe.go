@@ -45,6 +45,7 @@ func (frame topFrame) render(width, height int) []styledLine {
 
 // summaryLines returns the lines above the table, which list the health issues or state that there are none.
 func (frame topFrame) summaryLines() []styledLine {
+	const maxWarningsShown = 3 // the table marks every function that has one
 	awakeCount := 0
 	for _, f := range frame.Functions {
 		if f.State != "Asleep" && f.State != "Broken" {
@@ -53,6 +54,12 @@ func (frame topFrame) summaryLines() []styledLine {
 	}
 	totals := styledLine{
 		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(frame.Functions)-awakeCount),
+	}
+	var warnings []styledLine
+	for _, f := range frame.sortedFunctions() {
+		if f.Warning != "" && len(warnings) < maxWarningsShown {
+			warnings = append(warnings, styledLine{f.Name + " has a warning: " + f.Warning, yellow})
+		}
 	}
 	switch {
 	case frame.connErr != nil:
@@ -64,7 +71,7 @@ func (frame topFrame) summaryLines() []styledLine {
 		return []styledLine{{"This edge runs an older version that does not report problems.", bold}, totals}
 	case len(frame.Issues) == 0 && len(frame.Functions) == 0:
 		return []styledLine{{"No functions found.", green}}
-	case len(frame.Issues) == 0:
+	case len(frame.Issues) == 0 && len(warnings) == 0:
 		return []styledLine{{"No problems detected.", green}, totals}
 	}
 	var lines []styledLine
@@ -78,14 +85,14 @@ func (frame topFrame) summaryLines() []styledLine {
 			lines = append(lines, styledLine{text: issue.Cause}, styledLine{text: issue.Remedy})
 		}
 	}
-	return lines
+	return append(lines, warnings...)
 }
 
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
 func (frame topFrame) sortedFunctions() []liveFunction {
 	rank := func(f liveFunction) int {
 		// The rank is the index of the first condition that holds.
-		return slices.Index([]bool{f.IssueText != "", f.State != "Asleep", true}, true)
+		return slices.Index([]bool{f.IssueText != "" || f.Warning != "", f.State != "Asleep", true}, true)
 	}
 	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b liveFunction) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
@@ -101,7 +108,7 @@ func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (l
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
 			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlightCalls),
 			formatNumberOrDash(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
-			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), reason),
+			prefixWithProblem(reason, f.Name, f.IssueText, f.Warning),
 		})
 	}
 	var text strings.Builder

@@ -36,8 +36,12 @@ func StatusOf(run *wire.JobRun) Status {
 		QueuedAt: formatTime(run.GetQueuedUnixMs()), StartedAt: formatTime(run.GetBegunUnixMs()),
 		FinishedAt: formatTime(run.GetEndedUnixMs()),
 	}
-	if run.GetDetail() != "" {
-		status.Reason = new(run.GetDetail())
+	switch detail := run.GetDetail(); detail {
+	case "":
+	case "cancelled before it began": // replicated state, which must be the same in every release
+		status.Reason = new("cancelled while queued")
+	default:
+		status.Reason = &detail
 	}
 	if run.GetEndedUnixMs() > 0 && run.GetAttempts() > 0 {
 		status.ExitCode = new(run.GetExitCode())

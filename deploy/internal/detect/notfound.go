@@ -54,11 +54,12 @@ func (pr project) notFoundError() error {
 	composeFiles := []string{"compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"}
 	if i := slices.IndexFunc(composeFiles, pr.hasFile); i >= 0 {
 		advice = append(advice,
-			"`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see docs/guides/docker.md")
+			"`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see "+
+				"https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md")
 	} else if pr.hasFile("Dockerfile") || pr.hasFile("Containerfile") {
 		advice = append(advice, "`slimfaas up` does not build images. Build yours and run "+
 			"`slimfaas up -- docker run --rm -p 127.0.0.1:{port}:8080 IMAGE` with the container's port, "+
-			"or see docs/guides/docker.md")
+			"or see https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md")
 	}
 	if len(advice) == 0 {
 		advice = []string{

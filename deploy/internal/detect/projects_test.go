@@ -257,7 +257,8 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 	for name, c := range map[string]projectCase{
 		"Dockerfile": {files{"Dockerfile": ""}, "docker run"},
 		"compose file": {files{"Dockerfile": "", "compose.yaml": ""},
-			"compose.yaml. To scale its services to zero, see docs/guides/docker.md"},
+			"compose.yaml. To scale its services to zero, see " +
+				"https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md"},
 		"npm workspaces": {packages.with("package.json", `{"workspaces":["./apps/*"]}`), "of a package: apps/web"},
 		"Yarn workspaces": {packages.with("package.json", `{"workspaces":{"packages":["apps/*"]}}`),
 			"of a package: apps/web"},

@@ -23,7 +23,7 @@ var (
 		"args arguments":                                                "put the arguments into command",
 		"labels":                                                        "use annotations",
 		"image build volumes container": "a manifest runs commands on this machine; " +
-			"for containers, see docs/guides/docker.md",
+			"for containers, see https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md",
 		"stopgraceperiod graceperiod terminationgraceperiodseconds " +
 			"killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}
@@ -41,7 +41,7 @@ var (
 		"replicas instances": annotationHint(function.AnnotationReplicasAtStart, "2"),
 		"minreplicas replicasmin mininstances minscale alwayson": annotationHint(function.AnnotationReplicasMin, "1"),
 		"maxreplicas replicasmax maxinstances maxscale scale": "use the annotation " + function.AnnotationScale +
-			", see docs/guides/autoscaling.md",
+			", see https://github.com/slimfaas/slimfaas/blob/main/docs/guides/autoscaling.md",
 		"host hosts hostname domain domains": annotationHint(function.AnnotationHost, "app.example.com"),
 		"visibility private public": annotationHint(function.AnnotationDefaultVisibility,
 			"Private"),

@@ -110,7 +110,8 @@ func runInspect(_ context.Context, inv *invocation) error {
 		inv.printInspectReport(report)
 	}
 	if dirReport := report.Directory; err == nil && dirReport != nil && len(dirReport.Problems) > 0 {
-		return fmt.Errorf("found problems in %s; see docs/operations/queue.md for how to repair them", dirReport.Path)
+		return fmt.Errorf("found problems in %s; to repair them, see "+
+			"https://github.com/slimfaas/slimfaas/blob/main/docs/operations/queue.md", dirReport.Path)
 	}
 	return err
 }

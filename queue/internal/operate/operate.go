@@ -215,7 +215,8 @@ func (inv *invocation) printHelp(command command, flags *flag.FlagSet) error {
 	fmt.Fprintf(inv.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.argsUsage, command.help)
 	flags.SetOutput(inv.Out)
 	flags.PrintDefaults()
-	fmt.Fprintf(inv.Out, "\nExit status: 0 success, 1 failure, 2 usage error%s. See docs/operations/queue.md.\n",
+	fmt.Fprintf(inv.Out, "\nExit status: 0 success, 1 failure, 2 usage error%s.\n"+
+		"See https://github.com/slimfaas/slimfaas/blob/main/docs/operations/queue.md\n",
 		map[bool]string{true: ", 3 cluster degraded"}[command.name == "status"])
 	return nil
 }

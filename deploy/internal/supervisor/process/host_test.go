@@ -102,6 +102,14 @@ func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 	}
 }
 
+func TestLogTellsRequestedStopFromCrash(t *testing.T) {
+	t.Parallel()
+	p := startCommand(t, "idle", "sh", "-c", "echo set; exec sleep 60")
+	waitForLog(t, p.Name, "set")
+	p.Stop(nil)
+	waitForLog(t, p.Name, "stopped by SlimFaas")
+}
+
 func TestSuspendedProcessHandlesSIGTERM(t *testing.T) {
 	t.Parallel()
 	p := startCommand(t, "paused", "sh", "-c",

@@ -108,6 +108,7 @@ type Process struct {
 	done       chan struct{}      // closed when its descendants have exited too
 
 	stopRequested, killRequested notify.Signal // requests to shut down, with and without the grace period
+	wasStopped                   bool          // Stop was called before it exited; valid once done is closed
 	killReport                   string        // describes a SIGKILL after the grace period; valid once done is closed
 
 	outputDone chan struct{} // closed when all of its output has been read

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -40,7 +41,14 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 	if p.killReport != "" {
 		log.writeLifecycleLine("%s", p.killReport)
 	}
-	log.writeLifecycleLine("%s", p.ExitDescription())
+	switch {
+	case p.wasStopped && p.status.Signaled() && p.status.Signal() == syscall.SIGTERM:
+		log.writeLifecycleLine("stopped by SlimFaas")
+	case p.wasStopped:
+		log.writeLifecycleLine("stopped by SlimFaas (%s)", p.ExitDescription())
+	default:
+		log.writeLifecycleLine("%s", p.ExitDescription())
+	}
 }
 
 // readUntilExit calls consume, which must read from the pipe until it gets an error. Reads time out shortly

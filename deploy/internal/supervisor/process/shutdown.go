@@ -40,6 +40,7 @@ func (p *Process) Stop(forceStopCh <-chan struct{}) {
 func (p *Process) supervise(spec Spec) {
 	select {
 	case <-p.stopRequested:
+		p.wasStopped = true
 	case <-p.exited:
 	}
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
