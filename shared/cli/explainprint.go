@@ -124,7 +124,9 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	return rows
 }
 
-func (result *explanation) problemRows(listed *listedFunction, programName string) (rows labeledRows, commands []string) {
+func (result *explanation) problemRows(
+	listed *listedFunction, programName string,
+) (rows labeledRows, commands []string) {
 	// The first line of the output already says that a function fails to start, and why.
 	isInFirstLine := result.failsToStart(listed.State)
 	isStartIssue := listed.Trouble == crashingIssueKind || listed.Trouble == slowStartIssueKind
