@@ -66,7 +66,8 @@ edge:
   podLabels: {}
 
 queue:
-  # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in docs/operations/kubernetes.md.
+  # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in
+  # docs/operations/kubernetes-maintenance.md.
   replicas: 3
   # If true, a node with an empty volume waits for `queue add` instead of bootstrapping a cluster. Leave it false for a
   # first installation.

@@ -18,7 +18,10 @@ import (
 	"time"
 )
 
-const repoRoot = "../../.."
+const (
+	repoRoot           = "../../.."
+	gettingStartedPage = "docs/getting-started/kubernetes.md"
+)
 
 // docPage is a documentation page under test. Each of its commands must be either run or explicitly skipped.
 type docPage struct {
@@ -40,11 +43,7 @@ var (
 // substitute.
 func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements ...string) *docPage {
 	t.Helper()
-	raw, err := os.ReadFile(filepath.Join(repoRoot, path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := string(raw)
+	text := readRepoFile(t, path)
 	if startMarker != "" {
 		_, text, _ = strings.Cut(text, startMarker)
 		text, _, _ = strings.Cut(text, endMarker)
@@ -63,6 +62,21 @@ func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements
 			t.Fatal(err)
 		}
 	}
+	p.addBlocks(text)
+	return p
+}
+
+func readRepoFile(t *testing.T, path string) string {
+	t.Helper()
+	raw, err := os.ReadFile(filepath.Join(repoRoot, path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(raw)
+}
+
+// addBlocks records the sh and yaml code blocks of a text, and the commands in its sh blocks.
+func (p *docPage) addBlocks(text string) {
 	for _, match := range codeBlockPattern.FindAllStringSubmatch(text, -1) {
 		language, block := match[1], match[2]
 		if language == "sh" || language == "yaml" {
@@ -75,7 +89,6 @@ func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements
 			p.covered[shellCommentPattern.ReplaceAllString(line, "")] = false
 		}
 	}
-	return p
 }
 
 // runCommand runs a command that must appear on the page, and fails the test if it fails.
@@ -198,10 +211,20 @@ func (p *docPage) checkAllCovered(t *testing.T) {
 	}
 }
 
-// TestReadmeCommands runs the commands in the README's Kubernetes section.
-func TestReadmeCommands(t *testing.T) {
+// TestGettingStartedShowsExample checks that the Deployment on the page is the one that its commands apply.
+func TestGettingStartedShowsExample(t *testing.T) {
+	const examplePath = "deploy/kubernetes/examples/functions.yaml"
+	shown := openDocPage(t, gettingStartedPage, "", "").findBlock(t, "kind: Deployment")
+	if !strings.Contains(readRepoFile(t, examplePath), shown) {
+		t.Errorf("%s shows a Deployment that is not in %s:\n%s", gettingStartedPage, examplePath, shown)
+	}
+}
+
+// TestGettingStartedCommands runs the commands of docs/getting-started/kubernetes.md.
+func TestGettingStartedCommands(t *testing.T) {
 	requireCluster(t)
-	p := openDocPage(t, "README.md", "## On Kubernetes\n", "\n## ")
+	p := openDocPage(t, gettingStartedPage, "", "")
+	p.skipCommand("kubectl delete -k deploy/kubernetes/overlays/demo", "later tests use the installation")
 	p.runCommand(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
 	p.runCommand(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
 	p.runCommand(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
@@ -292,11 +315,13 @@ func uninstallOverlay(t *testing.T, path string) {
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 
-// openKubernetesPage opens docs/operations/kubernetes.md and writes its example overlay. Only placeholders are replaced.
+// openKubernetesPage opens docs/operations/kubernetes.md together with its maintenance page, and writes the example
+// overlay. Only placeholders are replaced.
 func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
 	p := openDocPage(t, "docs/operations/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
 		"registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
+	p.addBlocks(readRepoFile(t, "docs/operations/kubernetes-maintenance.md"))
 	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	return p
 }
@@ -340,7 +365,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	}
 }
 
-// TestKubernetesGuideCommands runs the commands of docs/operations/kubernetes.md and the procedures of
+// TestKubernetesGuideCommands runs the commands of docs/operations/kubernetes.md, its maintenance page and
 // docs/operations/queue.md with kustomize. TestHelmInProduction in ../helm does the same with the chart.
 func TestKubernetesGuideCommands(t *testing.T) {
 	requireCluster(t)

@@ -22,12 +22,13 @@ import (
 )
 
 const (
-	kubernetesPage = "docs/operations/kubernetes.md"
-	operationsPage = "docs/operations/queue.md"
-	kubectlSystem  = "kubectl -n slimfaas-system "
-	queueStatusCmd = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
-	apiKey         = "test-key-of-a-caller"
-	edgeHost       = "functions.example.com"
+	kubernetesPage  = "docs/operations/kubernetes.md"
+	maintenancePage = "docs/operations/kubernetes-maintenance.md"
+	operationsPage  = "docs/operations/queue.md"
+	kubectlSystem   = "kubectl -n slimfaas-system "
+	queueStatusCmd  = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
+	apiKey          = "test-key-of-a-caller"
+	edgeHost        = "functions.example.com"
 )
 
 // TestHelmInProduction follows the docs through the lifecycle of a production installation,
@@ -70,7 +71,7 @@ func TestHelmInProduction(t *testing.T) {
 	// changes the pod of the Job that the first upgrade has just created
 	op.editValues("nodeSelector: {kubernetes.io/os: linux}")
 	op.upgradeRelease()
-	op.runDocBlock(kubernetesPage, "rollout status deployment/slimfaas-scaler")
+	op.runDocBlock(maintenancePage, "rollout status deployment/slimfaas-scaler")
 
 	const healthyContainerIDsCmd = kubectlSystem +
 		"get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
@@ -91,9 +92,9 @@ func TestHelmInProduction(t *testing.T) {
 	if _, err := op.tryShell(op.upgradeCommand()); err == nil || !strings.Contains(err.Error(), "queue.join") {
 		t.Fatalf("growing without queue.join: %v", err)
 	}
-	op.editValues(op.findBlock(kubernetesPage, "# change in my-values.yaml"))
+	op.editValues(op.findBlock(maintenancePage, "# change in my-values.yaml"))
 	op.upgradeRelease()
-	op.runDocBlock(kubernetesPage, "/queue add")
+	op.runDocBlock(maintenancePage, "/queue add")
 	op.upgradeRelease() // must keep the five nodes
 	op.waitForQueue(5)
 	load.stopAndCheck(op)
@@ -124,7 +125,7 @@ func TestHelmInProduction(t *testing.T) {
 	}
 
 	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
-	op.runDocBlock(kubernetesPage, "helm uninstall")
+	op.runDocBlock(maintenancePage, "helm uninstall")
 	op.waitForOutput(
 		kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
 	op.waitForOutput(kubectlSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
@@ -217,8 +218,7 @@ func (op *operator) runDocBlock(page, substring string) {
 }
 
 func (op *operator) upgradeCommand() string {
-	line, _, _ := strings.Cut(op.findBlock(kubernetesPage, "helm upgrade"), "\n")
-	return line
+	return op.findBlock(maintenancePage, "helm upgrade")
 }
 
 func (op *operator) upgradeRelease() {

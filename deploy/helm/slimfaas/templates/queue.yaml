@@ -18,7 +18,7 @@
 {{- $replicas := int ($queue.replicas | default 3) }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace "slimfaas-queue") | int }}
 {{- if and $running (gt $replicas $running) (not $queue.join) }}
-{{- fail (printf "growing the queue from %d to %d nodes needs queue.join=true, and then `queue add` (docs/operations/kubernetes.md)" $running $replicas) }}
+{{- fail (printf "growing the queue from %d to %d nodes needs queue.join=true, and then `queue add` (docs/operations/kubernetes-maintenance.md)" $running $replicas) }}
 {{- end }}
 apiVersion: v1
 kind: Service

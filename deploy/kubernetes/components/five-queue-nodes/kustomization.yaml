@@ -1,4 +1,5 @@
-# Five queue nodes instead of three. To grow an existing queue, also add queue-join and run `queue add` (docs/operations/kubernetes.md).
+# Five queue nodes instead of three. To grow an existing queue, also add queue-join and run `queue add`
+# (docs/operations/kubernetes-maintenance.md).
 # Edges and scalers keep connecting to the first three nodes: while a majority is up, so is one of those.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
