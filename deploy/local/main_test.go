@@ -558,7 +558,7 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"validate", "-f", "/nowhere.yaml"}, 2, "/nowhere.yaml: cannot be read"},
 		{[]string{"validate", "-f", s.manifestPath, "--env-file", "/nowhere.env"}, 2, "/nowhere.env"},
 		{[]string{"validate", "--clean", "-f", s.manifestPath}, 2, "unknown flag: --clean"},
-		{[]string{"bogus"}, 2, `no command "bogus"`},
+		{[]string{"bogus"}, 2, `unknown command "bogus"`},
 		{[]string{"--bogus"}, 2, "bogus"},
 		{[]string{"up", "-f", invalidManifest, "--state", s.stateDir}, 2, "command is missing"},
 		{[]string{"status", "--state", s.stateDir}, 1, "nothing has run in"},

@@ -119,7 +119,7 @@ func (cs commandSet) cancelRun(c *cobra.Command, args []string) error {
 			return fmt.Errorf("run %q not found; `slimfaas jobs %s` lists the runs", args[1], args[0])
 		}
 		if err == nil {
-			fmt.Fprintf(c.OutOrStdout(), "run %s is cancelled\n", args[1])
+			fmt.Fprintf(c.OutOrStdout(), "run %s is cancelled, or deleted if it had finished\n", args[1])
 		}
 		return err
 	})

@@ -256,7 +256,7 @@ func runRows(resp []byte) ([][]string, error) {
 		StartedAtTicks int64 `json:"StartTimestamp"`
 	}
 	err := json.Unmarshal(resp, &runs)
-	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}
+	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED"}}
 	for _, run := range runs {
 		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks)})
 	}

@@ -179,7 +179,7 @@ func (d *Decision) addLimit(name string, replicas int, format string, values ...
 func clampReplicas(d *Decision, in Input, replicas int) int {
 	if replicaMax := in.Rules.ReplicaMax; replicaMax != nil && replicas > max(*replicaMax, in.MinReplicas) {
 		replicas = max(*replicaMax, in.MinReplicas)
-		d.addLimit("ReplicaMax", replicas, "ReplicaMax is %d", *replicaMax)
+		d.addLimit("ReplicaMax", replicas, "at most %d replicas", *replicaMax)
 	}
 	if replicas < in.MinReplicas {
 		replicas = in.MinReplicas

@@ -140,7 +140,7 @@ func (d *Driver) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, e
 	}
 	j := d.activeJobWatch.kubeJobs[name]
 	if j == nil {
-		return nil, nil, fmt.Errorf("%w: there is no such run", orchestrator.ErrNotFound)
+		return nil, nil, fmt.Errorf("%w: job run not found", orchestrator.ErrNotFound)
 	}
 	return j, maps.Clone(d.activeJobWatch.pods[name]), nil
 }
