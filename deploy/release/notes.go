@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -65,6 +66,6 @@ func makeLinksAbsolute(text, baseURL string) string {
 		if strings.HasPrefix(linkTarget, "#") {
 			return "](" + baseURL + "docs/operations/upgrade.md" + linkTarget + ")"
 		}
-		return "](" + baseURL + "docs/" + linkTarget + ")"
+		return "](" + baseURL + path.Join("docs/operations", linkTarget) + ")"
 	})
 }

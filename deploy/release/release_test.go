@@ -174,12 +174,13 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 
 func TestReleaseNotesUseNewestUpgradeGuideSection(t *testing.T) {
 	since, changes, err := latestChanges("# Upgrade\n\n## Other\n\n### Since abc\n\n" +
-		"See [this](overview.svg), [that](#there) and [them](https://example.com/).\n\n### Since older\n\nOld.\n")
+		"See [this](../overview.svg), [that](#there) and [them](https://example.com/).\n\n" +
+		"#### Part\n\n[Sibling](queue.md#clocks)\n\n### Since older\n\nOld.\n")
 	if err != nil || since != "abc" {
 		t.Errorf("since %q, %v", since, err)
 	}
 	want := "See [this](https://h/docs/overview.svg), [that](https://h/docs/operations/upgrade.md#there) and " +
-		"[them](https://example.com/)."
+		"[them](https://example.com/).\n\n#### Part\n\n[Sibling](https://h/docs/operations/queue.md#clocks)"
 	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
