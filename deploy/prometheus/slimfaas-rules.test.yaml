@@ -218,7 +218,7 @@ tests:
           - exp_labels: {severity: critical, instance: queue-0, function: mail}
             exp_annotations:
               summary: "The async call counters of mail do not add up on queue-0"
-              description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail 100000 > queue.log"
+              description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail all > queue.log"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
   - name: a schedule fails each night, and a run is lost
@@ -249,7 +249,7 @@ tests:
           - exp_labels: {severity: critical, instance: queue-0, job: backup}
             exp_annotations:
               summary: "The run counters of job backup do not add up on queue-0"
-              description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail 100000 > queue.log"
+              description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas logs queue --tail all > queue.log"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
   - name: two edges report a failing function, and other problems are brief or have their own alert

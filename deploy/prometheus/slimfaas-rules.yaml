@@ -137,7 +137,7 @@ groups:
           severity: critical
         annotations:
           summary: "The run counters of job {{ $labels.job }} do not add up on {{ $labels.instance }}"
-          description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          description: "accepted + fired does not equal succeeded + failed + cancelled + queued + running. A run was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail all > queue.log"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
 
       - alert: SlimFaasCallsNotConserved
@@ -149,5 +149,5 @@ groups:
           severity: critical
         annotations:
           summary: "The async call counters of {{ $labels.function }} do not add up on {{ $labels.instance }}"
-          description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail 100000 > queue.log"
+          description: "accepted + redriven does not equal succeeded + dead + cancelled + queued + running + waiting. A call was lost or counted twice, which is a bug in SlimFaas. Keep the node's data directory and report the bug. To save the log, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} logs queue --tail all > queue.log"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/monitoring.md
