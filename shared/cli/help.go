@@ -11,8 +11,8 @@ const HelpGroupSystem = helpGroupSystem
 
 const helpGroupSystem = "system"
 
-// docsURL is the base URL of the documentation.
-const docsURL = "https://github.com/slimfaas/slimfaas/blob/main/docs/"
+// repositoryURL is the base URL of links to the documentation.
+const repositoryURL = "https://github.com/slimfaas/slimfaas/blob/main/"
 
 // helpGroups lists the commands by task, in the order in which --help shows them.
 var helpGroups = []struct {

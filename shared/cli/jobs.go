@@ -161,7 +161,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, toRows := "/jobs/status", jobRows
-		emptyMessage := "No jobs found. To define one, see " + docsURL + "guides/jobs.md"
+		emptyMessage := "No jobs found. To define one, see " + repositoryURL + "docs/guides/jobs.md"
 		if len(args) == 1 {
 			path, toRows = "/job/"+url.PathEscape(args[0]), runRows
 			emptyMessage = "No runs found. Start one with `slimfaas run " + args[0] + "`."

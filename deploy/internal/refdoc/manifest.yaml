@@ -279,7 +279,7 @@ sections:
     intro: |
       | Write | Meaning |
       |---|---|
-      | `${NAME}` | A variable from your shell or from `--env-file`, in any value. An undefined variable is an error. `$${` is a literal `${`. |
+      | `${NAME}` | A variable from your shell or from `--env-file`, in any value. An undefined variable is an error. `$${` is a literal `${`. Other forms, such as `${NAME:-default}`, are left as they are, so in a command the shell expands them. |
       | `{port}` | The port of the replica or process, in `command`, `environment` and `workingDirectory`. |
       | `{replica}` | The index of the replica, in the same places. |
 
