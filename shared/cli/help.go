@@ -11,6 +11,9 @@ const HelpGroupSystem = helpGroupSystem
 
 const helpGroupSystem = "system"
 
+// repositoryURL is the base URL of links to the documentation.
+const repositoryURL = "https://github.com/slimfaas/slimfaas/blob/main/"
+
 // helpGroups lists the commands by task, in the order in which --help shows them.
 var helpGroups = []struct {
 	id, title string
