@@ -25,6 +25,7 @@ import (
 type conn struct {
 	*net.TCPConn
 	remoteAddr net.Addr // saved because a detached socket that was reset no longer knows its peer
+	tag        any      // see Server.Adopt
 
 	bytesRead        atomic.Int64 // total since this conn was created
 	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle

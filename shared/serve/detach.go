@@ -174,7 +174,7 @@ func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 	}
 	old := d.conn
 	c := &conn{
-		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer,
+		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer, tag: old.tag,
 		servedOnFastPath: true, crlfSkipper: old.crlfSkipper, readAhead: readAhead,
 		detachBackoff: old.detachBackoff.afterReattach(d.requestCount),
 	}

@@ -48,7 +48,10 @@ func newFastPath(s *Server) *fastPath {
 		handoversStopped: make(chan struct{}),
 	}
 	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
-	p.acceptGoroutine.Go(p.acceptLoop)
+	p.acceptGoroutine.Go(func() { p.acceptLoop(s.listener) })
+	if s.options.AdoptsConns {
+		p.acceptGoroutine.Go(func() { p.acceptLoop(s.adopted) })
+	}
 	return p
 }
 
@@ -64,9 +67,9 @@ func (p *fastPath) Accept() (net.Conn, error) {
 
 // acceptLoop accepts connections until the listener is closed. It passes errors on to net/http, which decides
 // whether to retry.
-func (p *fastPath) acceptLoop() {
+func (p *fastPath) acceptLoop(listener net.Listener) {
 	for {
-		c, err := p.drainingListener.Accept()
+		c, err := listener.Accept()
 		switch {
 		case errors.Is(err, errListenerClosed):
 			return
@@ -75,7 +78,7 @@ func (p *fastPath) acceptLoop() {
 				return
 			}
 		default:
-			tracked := c.(*conn) // drainingListener returns only this type
+			tracked := c.(*conn) // both listeners return only this type
 			p.server.conns.setState(tracked, http.StateNew)
 			p.connGoroutines.Go(func() { p.serve(tracked, nil) })
 		}

@@ -80,6 +80,8 @@ type Options struct {
 	Parking EventLoop
 	// TLS, if set, makes the server accept only TLS connections.
 	TLS *tls.Config
+	// AdoptsConns makes the server serve the connections that are passed to Adopt.
+	AdoptsConns bool
 	// ConnContext, when set, derives the context of each connection, as in http.Server.
 	ConnContext func(ctx context.Context, c net.Conn) context.Context
 }
@@ -89,6 +91,7 @@ type Server struct {
 	options       Options
 	httpServer    *http.Server
 	listener      *drainingListener
+	adopted       *adoptionListener
 	baseCtx       context.Context // parent of all request contexts
 	abortRequests context.CancelFunc
 	conns         *connTracker
@@ -108,11 +111,12 @@ func New(o Options) *Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(o.TLS != nil && !o.HTTP1Only)
-	protocols.SetUnencryptedHTTP2(o.TLS == nil && !o.HTTP1Only)
+	protocols.SetUnencryptedHTTP2((o.TLS == nil || o.AdoptsConns) && !o.HTTP1Only)
 	// Request contexts are canceled when the drain times out, so that no handler outlives Run by much.
 	root, abort := context.WithCancel(context.Background())
 	s := &Server{
 		options: o, baseCtx: root, abortRequests: abort, conns: newConnTracker(o.MaxConns, o.MaxPerAddress, o.Unlimited),
+		adopted: newAdoptionListener(),
 	}
 	s.httpServer = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
@@ -181,6 +185,7 @@ func (s *Server) Addr() net.Addr {
 // balancers), and for closing hijacked connections.
 func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	defer s.abortRequests()
+	defer s.adopted.Close()
 	if s.listener == nil {
 		return fmt.Errorf("serving %s: not listening", s.options.Name)
 	}
@@ -204,12 +209,16 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	default:
 		go func() { serveResult <- s.httpServer.Serve(s.listener) }()
 	}
+	if s.options.AdoptsConns && fast == nil {
+		go func() { _ = s.httpServer.Serve(s.adopted) }() // ends when s.adopted is closed
+	}
 	select {
 	case err := <-serveResult:
 		return fmt.Errorf("serving %s: %w", s.options.Name, err)
 	case <-ctx.Done():
 	}
 	s.listener.startDrain()
+	_ = s.adopted.Close()
 	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	if fast != nil {
@@ -329,6 +338,7 @@ func (s *Server) closeConnsWhenServerIdle(ctx context.Context) {
 
 // Close releases a server on which Run will not be called.
 func (s *Server) Close() {
+	_ = s.adopted.Close()
 	s.abortRequests()
 	if s.listener != nil {
 		_ = s.listener.Close()

@@ -32,6 +32,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -106,6 +107,7 @@ type App struct {
 	api            *httpapi.API
 	dataIsPublic   bool
 	workerHub      *worker.Hub
+	functionPorts  *ports.Manager
 	peerPool       *upstream.Pool         // connections to other edges
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
@@ -315,6 +317,7 @@ func (a *App) applyRecord(e *table.Entry) {
 	previousEpoch := a.functions.Epoch()
 	a.functions.Apply(e.Record, e.Spec)
 	a.asyncDeliverer.OnFunctionChanged(e.Record.GetName())
+	a.functionPorts.OnFunctionChanged(e.Record.GetName())
 	a.workerHub.OnRecordChanged(e.Record)
 	a.proxyWarner.warnIfReplicaIsProxy(e.Record)
 	if e.Err != nil {
@@ -332,7 +335,7 @@ func (a *App) callerQuotaRule() quota.Rule {
 
 // Run serves until ctx is done or a component fails, and then shuts down in this order:
 //  1. Fail the readiness check, and wait for load balancers to notice.
-//  2. Stop accepting connections, and drain requests and workers.
+//  2. Stop accepting connections, and drain requests, TCP connections and workers.
 //  3. Finish delivering events.
 //  4. Finish async deliveries and end this edge's session with the queue. The session must last until now,
 //     because scalers do not stop a replica that an edge with a live session is still calling.
@@ -400,6 +403,7 @@ func (a *App) Run(ctx context.Context) error {
 	goStopOnError(&deliveryTasks, func() error { return a.asyncDeliverer.Run(deliveringCtx) })
 	goStopOnError(&servingTasks, func() error { return a.publicServer.Run(servingCtx, a.options.Drain.Timeout) })
 	goStopOnError(&servingTasks, func() error { return a.internalServer.Run(servingCtx, a.options.Drain.Timeout) })
+	closePorts := a.startPorts(lifetimeCtx, &servingTasks)
 
 	select {
 	case <-ctx.Done():
@@ -407,9 +411,11 @@ func (a *App) Run(ctx context.Context) error {
 	case <-backgroundCtx.Done():
 	}
 	a.isStopping.Store(true)
+	a.functionPorts.Withdraw()
 	if a.options.Drain.Delay > 0 {
 		notify.Sleep(backgroundCtx, a.options.Drain.Delay)
 	}
+	closePorts()
 	close(a.shutdown)
 	stopServing()
 	err := servingTasks.Wait()

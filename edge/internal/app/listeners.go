@@ -200,7 +200,10 @@ func (a *App) buildServers() {
 	if a.publicCert != nil {
 		publicOptions.TLS = a.publicCert.Config()
 	}
+	publicOptions.AdoptsConns = true // from the HTTP ports of functions
 	a.publicServer, a.internalServer = serve.New(publicOptions), serve.New(internalOptions)
+	a.setUpPorts(syncHandler)
+	registry.MustRegister(metrics.PortsCollector(a.functionPorts.Stats))
 	workerRoutes := httpapi.WorkerRoutes{
 		Accept: a.workerHub.Accept, AllowAnyone: options.Workers.AllowAnyone,
 		OnPublicListener: options.Workers.OnPublicListener,

@@ -21,18 +21,19 @@ const settingsPrefix = "EDGE_"
 
 // Listen holds the settings of the listeners and their connection limits.
 type Listen struct {
-	PublicAddress    string `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Listen address for public HTTP traffic (HTTP/1.1, and HTTP/2 with prior knowledge)."`
-	InternalAddress  string `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Listen address for internal HTTP traffic. It serves the public routes, the dashboard, and operator routes such as /explain, /scale and /dead-letters. Callers are still authorized."`
-	WebSocketAddress string `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Listen address for WebSocket workers. Set it to none to disable this listener."`
-	AdminAddress     string `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
+	PublicAddress    string   `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Listen address for public HTTP traffic (HTTP/1.1, and HTTP/2 with prior knowledge)."`
+	InternalAddress  string   `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Listen address for internal HTTP traffic. It serves the public routes, the dashboard, and operator routes such as /explain, /scale and /dead-letters. Callers are still authorized."`
+	WebSocketAddress string   `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Listen address for WebSocket workers. Set it to none to disable this listener."`
+	AdminAddress     string   `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
+	FunctionPorts    []string `env:"LISTEN_PORTS" doc:"Ports and port ranges that functions may claim with SlimFaas/Listen, such as 20000-20999,5432. They are opened on the host of EDGE_PUBLIC_ADDRESS, without TLS. If empty, no function gets a port."`
 	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
 	// the host.
 	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"Host ports that the listeners are published on, in docker run -p syntax, such as 30021:5000,30031:5001. Used only for dashboard links and the commands it shows; it opens no port and grants no access. The local stack and the provided containers set it."`
 	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"PEM certificate chain for the public listener. With EDGE_TLS_KEY_FILE, the listener serves only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Both files are reloaded when they change. Empty disables TLS."`
 	TLSKeyFile             string        `env:"TLS_KEY_FILE" doc:"PEM private key for the certificate in EDGE_TLS_CERT_FILE."`
-	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Maximum open connections on the public listener, not counting upgraded ones (EDGE_MAX_UPGRADED). At the limit, a new connection replaces the one idle for longest, or is closed if none is idle. 0 means no limit."`
+	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Maximum open connections on the public listener and the HTTP ports of functions, not counting upgraded ones (EDGE_MAX_UPGRADED). At the limit, a new connection replaces the one idle for longest, or is closed if none is idle. 0 means no limit."`
 	MaxPercentPerCaller    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"Percentage of the edge's limits on connections, upgraded connections, waiting requests and buffered bodies that one external caller may use. Callers are identified by API key name, or else by client IP address (a /64 for IPv6). 100 disables the per-caller limit."`
-	MaxUpgradedConns       int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Maximum open upgraded connections, such as WebSockets. Further upgrades get 503."`
+	MaxUpgradedConns       int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Maximum open upgraded connections, such as WebSockets, plus connections to the TCP ports of functions. Further upgrades get 503, and further TCP connections are closed."`
 	MaxLongPolls           int           `env:"MAX_POLLS" envDefault:"2000" doc:"Maximum long-polling requests (?wait=) for async calls or data. Further requests get an immediate response. Also limits the clients of /status-functions-stream."`
 	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Serve simple HTTP/1.1 requests on the public listener through a fast path that bypasses Go's HTTP server. Not used with TLS. Affects only performance."`
 	EventLoop              bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, proxy the fast path's sync calls to running replicas on an event loop instead of one goroutine per connection. Affects only performance; turn it off to rule it out when troubleshooting."`
@@ -222,6 +223,9 @@ func (l *Listen) Validate() error {
 	}
 	errs = append(errs,
 		requirePositive(map[string]int64{"MAX_UPGRADED": int64(l.MaxUpgradedConns), "MAX_POLLS": int64(l.MaxLongPolls)}))
+	if _, err := function.ParsePortRanges(l.FunctionPorts); err != nil {
+		errs = append(errs, fmt.Errorf("EDGE_LISTEN_PORTS: %w", err))
+	}
 	if l.IdleTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a duration greater than 0", l.IdleTimeout))
 	}

@@ -95,6 +95,9 @@ func (d *Deliverer) sendRequest(
 	responseMemory *message.Reservation,
 ) *wire.TryResult {
 	grant := a.grant
+	if err := lease.UsePort(message.EdgePortOf(request, lease.Function)); err != nil {
+		return noResponseResult(a, err.Error())
+	}
 	body := d.newStoredBody(grant)
 	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extraHeaders,
 		responseMemory)

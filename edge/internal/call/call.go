@@ -35,7 +35,7 @@ const defaultTimeout = 120 * time.Second
 type Handler struct {
 	Waker     *wake.Waker
 	Forwarder *proxy.Forwarder
-	// UpgradeSlots limits the open upgraded connections (WebSocket and the like).
+	// UpgradeSlots limits the open upgraded connections (WebSocket and the like) and TCP connections.
 	UpgradeSlots *quota.Pool
 	// EnqueueAsync submits the request as an async call.
 	EnqueueAsync httpapi.Handler
@@ -79,6 +79,10 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 		lease, ok = sessionAffinity.leaseReplica(r.Context(), info, 0)
 	}
 	if !ok {
+		return proxy.Call{}, false
+	}
+	if lease.UsePort(info.Port) != nil {
+		lease.End()
 		return proxy.Call{}, false
 	}
 	return newProxyCall(r, info, info.ReceivedAt, lease, policy.callTimeout, sessionAffinity), true
@@ -300,7 +304,7 @@ func newProxyCall(
 	}
 	return proxy.Call{
 		Path: info.Subpath, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
-		Start: startedAt, InitialLease: firstLease,
+		Start: startedAt, InitialLease: firstLease, Port: info.Port,
 		FailoverTimeout:      failoverTimeout,
 		HeaderTimeout:        timeout,
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
@@ -322,7 +326,7 @@ func (h *Handler) forwardWithFailover(
 	}
 	call.TryNextLease = leaseNextReplica
 	call.WaitForLease = func(backlogFull bool) (*replica.Lease, bool) {
-		return h.waitForLease(r.Context(), info, loadKind, failoverDeadline, backlogFull)
+		return h.waitForLease(r.Context(), info.Function, info.QuotaKey(), loadKind, failoverDeadline, backlogFull)
 	}
 	h.Forwarder.Serve(w, r, call)
 }
@@ -331,9 +335,9 @@ func (h *Handler) forwardWithFailover(
 // backlogFull reports that the call's own dial timed out. That counts even if other calls have connected since
 // and have lifted the replica's dial cap, because the replica was only busy.
 func (h *Handler) waitForLease(
-	ctx context.Context, info *httpapi.RequestInfo, loadKind load.Kind, deadline time.Time, backlogFull bool,
+	ctx context.Context, f *replica.Function, caller quota.Caller, loadKind load.Kind, deadline time.Time,
+	backlogFull bool,
 ) (*replica.Lease, bool) {
-	f := info.Function
 	isBusy := backlogFull || f.HasFullAcceptBacklog()
 	if loadKind != load.Sync {
 		if !isBusy || !time.Now().Before(deadline) {
@@ -342,12 +346,12 @@ func (h *Handler) waitForLease(
 		return h.awaitFreeReplica(ctx, f)
 	}
 	hasUsableReplica := len(f.PendingDependencies()) == 0 && slices.ContainsFunc(f.Replicas(), (*replica.Replica).Usable)
-	if hasUsableReplica && (!time.Now().Before(deadline) || !isBusy && !h.backOffIfRestarting(ctx, info)) {
+	if hasUsableReplica && (!time.Now().Before(deadline) || !isBusy && !h.backOffIfRestarting(ctx, f, caller)) {
 		return nil, false // all replicas were tried
 	}
 	// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
 	// In both cases a replica may become available, so wait for one as a new call would.
-	lease, _, err := h.Waker.Acquire(ctx, f, info.QuotaKey(), time.Until(deadline))
+	lease, _, err := h.Waker.Acquire(ctx, f, caller, time.Until(deadline))
 	return lease, err == nil
 }
 
@@ -378,11 +382,11 @@ const reconnectDelay = 100 * time.Millisecond
 // because they are restarting, and reports whether the call should then be tried again. Nothing has been sent
 // yet, so the call may wait as if the function were asleep. It returns false at once if no restart is
 // expected or too many requests are already pending.
-func (h *Handler) backOffIfRestarting(ctx context.Context, info *httpapi.RequestInfo) bool {
-	if !info.Function.MayBeRestarting() {
+func (h *Handler) backOffIfRestarting(ctx context.Context, f *replica.Function, caller quota.Caller) bool {
+	if !f.MayBeRestarting() {
 		return false
 	}
-	release, err := h.Waker.ReservePending(info.QuotaKey())
+	release, err := h.Waker.ReservePending(caller)
 	if err != nil {
 		return false
 	}

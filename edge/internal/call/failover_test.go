@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -16,7 +16,6 @@ func TestTimedOutDialIsRetriedAfterReplicaRecovered(t *testing.T) {
 	t.Parallel()
 	e := edgetest.Start(t, edgetest.Config{}, testkit.FreeAddresses(t, 1)...)
 	app, _ := e.Functions.Get("app")
-	info := &httpapi.RequestInfo{Function: app}
 	for name, c := range map[string]struct {
 		timeLeft               time.Duration
 		backlogFull, wantLease bool
@@ -26,7 +25,8 @@ func TestTimedOutDialIsRetriedAfterReplicaRecovered(t *testing.T) {
 		"the deadline has passed": {-time.Second, true, false},
 	} {
 		for _, kind := range []load.Kind{load.Sync, load.NonWaking} {
-			lease, ok := call.WaitForLease(e.Calls, t.Context(), info, kind, time.Now().Add(c.timeLeft), c.backlogFull)
+			deadline := time.Now().Add(c.timeLeft)
+			lease, ok := call.WaitForLease(e.Calls, t.Context(), app, quota.Caller{}, kind, deadline, c.backlogFull)
 			if ok != c.wantLease {
 				t.Errorf("%s, load kind %v: got a lease = %v, want %v", name, kind, ok, c.wantLease)
 			}

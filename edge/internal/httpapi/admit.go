@@ -42,7 +42,7 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 // AdmitSyncCall with a new writer.
 func (a *API) AdmitCachedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	if !info.isReusable || a.LoadShedder.IsShedding() ||
-		info.admissionInputs != a.currentAdmissionInputs(r, info.admissionInputs.identity, false) {
+		info.admissionInputs != a.currentAdmissionInputs(r, info.admissionInputs.identity, info) {
 		return false
 	}
 	info.ReceivedAt, info.writer.ResponseWriter, info.writer.Status, info.writer.BodyBytes = time.Now(), w, 0, 0

@@ -147,14 +147,19 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 		a.submitLargeBody(w, r, info, bodyStream, options)
 		return
 	}
-	id, err := a.Enqueue(r.Context(), info.Function.Name(),
-		message.NewStoredRequest(r, info.Subpath, info.Query, body, info.ForwardedPrefix(),
-			info.Caller.ViaTrustedProxy), options)
+	id, err := a.Enqueue(r.Context(), info.Function.Name(), newStoredCall(r, info, body), options)
 	if err != nil {
 		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
 		return
 	}
 	writeAccepted(w, info, id)
+}
+
+// newStoredCall returns the request that the queue stores for an async call.
+func newStoredCall(r *http.Request, info *RequestInfo, body []byte) *wire.StoredRequest {
+	stored := message.NewStoredRequest(
+		r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
+	return message.WithEdgePort(stored, info.Port)
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
@@ -185,9 +190,7 @@ func (a AsyncRoutes) submitLargeBody(
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(),
-		message.NewStoredRequest(r, info.Subpath, info.Query, nil, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy),
-		body, options)
+	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(), newStoredCall(r, info, nil), body, options)
 	var enqueueErr EnqueueError
 	switch {
 	case err == nil:

@@ -36,7 +36,9 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *RequestInf
 		case !ok && !a.FunctionTableSynced():
 			refuseFunctionTableNotSynced(w)
 			return false
-		case !ok || !info.MayCall(f, requestRoute.Subpath):
+		case !checkPortGranted(w, f, info):
+			return false
+		case !ok || f.IsTCPOnly() || !info.MayCall(f, requestRoute.Subpath):
 			Refuse(w, validate.NotFound())
 			return false
 		}

@@ -50,7 +50,7 @@ func (a *API) handleCORS(
 
 // peekRoute returns the route of a request that has not been validated yet.
 func (a *API) peekRoute(r *http.Request, info *RequestInfo) route.Route {
-	if functionName := a.functionForHost(r, a.identifyCaller(r, info), info.OnInternalListener); functionName != "" {
+	if functionName := a.functionForHost(r, a.identifyCaller(r, info), info); functionName != "" {
 		return route.ParseForHost(functionName, r.RequestURI)
 	}
 	return route.Parse(r.RequestURI)

@@ -16,6 +16,8 @@ type RequestInfo struct {
 	route.Route
 	// Function is set for routes that call a function, once the caller has been authorized to call it.
 	Function *replica.Function
+	// Port is set together with Function if the request arrived on one of the function's own ports.
+	Port *replica.Port
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
 	// Caller is the original client, after trusted proxies have been resolved.
@@ -37,7 +39,8 @@ type RequestInfo struct {
 	// admissionInputs is the configuration from which Route and Caller were derived. They may be reused only
 	// while it is unchanged.
 	admissionInputs admissionInputs
-	isReusable      bool // an identical next request on the connection may reuse this route and caller
+	portConn        *PortConn // nil unless the request arrived on a function's port
+	isReusable      bool      // an identical next request on the connection may reuse this route and caller
 	span            tracing.RequestSpan
 	bodyLimit       message.Limit  // the maximum size of the request body
 	writer          responseWriter // wraps the server's writer; stored by value to save an allocation

@@ -21,11 +21,9 @@ type admissionInputs struct {
 	callerKeys, operatorKeys apikey.Version // versions of the API key lists
 }
 
-func (a *API) currentAdmissionInputs(
-	r *http.Request, identity *callerIdentity, onInternalListener bool,
-) admissionInputs {
+func (a *API) currentAdmissionInputs(r *http.Request, identity *callerIdentity, info *RequestInfo) admissionInputs {
 	return admissionInputs{
-		identity, a.functionForHost(r, identity, onInternalListener), a.CallerKeys.Version(), a.OperatorKeys.Version(),
+		identity, a.functionForHost(r, identity, info), a.CallerKeys.Version(), a.OperatorKeys.Version(),
 	}
 }
 
@@ -59,7 +57,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	a.awaitFunctionTable(r)
 	identity := a.identifyCaller(r, info)
-	info.admissionInputs = a.currentAdmissionInputs(r, identity, onInternalListener)
+	info.admissionInputs = a.currentAdmissionInputs(r, identity, info)
 	toValidate := validate.Request{
 		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: info.admissionInputs.hostFunction,
 	}
@@ -96,9 +94,12 @@ func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // functionForHost returns the name of the function that owns the request's host name and path (SlimFaas/Host), or "".
-// Host names do not route to functions on the internal listener.
-func (a *API) functionForHost(r *http.Request, identity *callerIdentity, onInternalListener bool) string {
-	if onInternalListener || identity.isEdgeHost {
+// Host names do not route to functions on the internal listener. On a function's port, the host name is ignored.
+func (a *API) functionForHost(r *http.Request, identity *callerIdentity, info *RequestInfo) string {
+	if info.portConn != nil {
+		return info.portConn.Function
+	}
+	if info.OnInternalListener || identity.isEdgeHost {
 		return ""
 	}
 	name, _ := a.Functions.FunctionNameForHost(r.Host, route.PathOf(r.RequestURI))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
+	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // PublicHandler returns the handler of the public listener.
@@ -33,7 +34,8 @@ func (a *API) beginRequest(
 		OnInternalListener: onInternalListener, ReceivedAt: time.Now(),
 		writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
-	if a.Tracer != nil && !isMonitoringRoute(route.Parse(r.RequestURI).Family) {
+	info.portConn, _ = serve.ConnTag(r).(*PortConn)
+	if a.Tracer != nil && (info.portConn != nil || !isMonitoringRoute(route.Parse(r.RequestURI).Family)) {
 		r, info.span = a.Tracer.StartRequest(r)
 	}
 	return r

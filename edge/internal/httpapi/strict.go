@@ -51,7 +51,7 @@ func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Req
 	a.awaitFunctionTable(r)
 	requestRoute := a.peekRoute(r, info)
 	switch {
-	case requestRoute.RoutedByHost:
+	case requestRoute.RoutedByHost && (info.portConn == nil || a.portAllowsHost(info.portConn, r.Host)):
 		return true
 	case a.allowsHost(requestRoute, name):
 		info.strictOriginsExemption.host = name

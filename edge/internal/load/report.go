@@ -52,6 +52,8 @@ type Reporter struct {
 	CallTotals func(function string) (total, failed uint64)
 	// Outcomes returns the outcomes of a function's most recent calls.
 	Outcomes func(function string, now time.Time) health.RecentCalls
+	// Listeners returns the state of the functions' ports, which every full report includes.
+	Listeners func() *wire.Listeners
 	// Publish sends a report on the bus. Repeats and full reports make up for lost ones.
 	Publish func(*wire.LoadReport) error
 
@@ -150,7 +152,7 @@ func (r *Reporter) reportChanges(markedOnly bool) {
 // functions most of the time.
 func (r *Reporter) isKnownIdle(f *Function) bool {
 	lastActivityAt, lastReport := f.lastActivityAt.Load(), r.lastReported[f.name]
-	if f.activeCount.Load() != 0 || len(r.DrainingReplicas(f.name)) > 0 ||
+	if f.activeCount.Load() != 0 || f.connections.Load() != 0 || len(r.DrainingReplicas(f.name)) > 0 ||
 		lastActivityAt != r.reportedActivityAt[f.name] ||
 		len(r.refusingReplicas(f)) > 0 {
 		return false
@@ -186,6 +188,7 @@ func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastAct
 	report.InFlight, report.Streams = clampCount(f.syncCalls.Load()), clampCount(f.streams.Load())
 	// On the wire, requests that are waiting for a replica are called "parked".
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
+	report.Connections = clampCount(f.connections.Load())
 	// Calls and Work hold the number and total duration of sync calls and of deliveries, respectively.
 	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
 	report.Work = encodeWorkCount(&f.deliveryBusyTime, f.tracker)
@@ -234,7 +237,7 @@ func (r *Reporter) refusingReplicas(f *Function) []string {
 // hasActivity reports whether the report shows open calls, or replicas that are draining or failing.
 func hasActivity(report *wire.FunctionLoad) bool {
 	return report.InFlight != 0 || report.Streams != 0 || report.Parked != 0 || report.Deliveries != 0 ||
-		len(report.Draining) > 0 ||
+		report.Connections != 0 || len(report.Draining) > 0 ||
 		len(report.Refusing) > 0 ||
 		len(report.Unreachable) > 0
 }
@@ -248,7 +251,7 @@ func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivity
 		return hasActivity(report) || report.ActiveBefore
 	}
 	return r.reportedActivityAt[report.Function] != lastActivityAt || lastReport.InFlight != report.InFlight ||
-		lastReport.Streams != report.Streams ||
+		lastReport.Streams != report.Streams || lastReport.Connections != report.Connections ||
 		lastReport.Parked != report.Parked || lastReport.Deliveries != report.Deliveries ||
 		!slices.Equal(lastReport.Refusing, report.Refusing) ||
 		!slices.Equal(lastReport.Unreachable, report.Unreachable) ||
@@ -261,8 +264,11 @@ func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivity
 // numbered.
 func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
 	slices.SortFunc(functions, func(a, b *wire.FunctionLoad) int { return cmp.Compare(a.Function, b.Function) })
-	var parts [][]*wire.FunctionLoad
-	partBytes := maxReportBytes + 1
+	var listeners *wire.Listeners
+	if isFullReport && r.Listeners != nil {
+		listeners = r.Listeners()
+	}
+	parts, partBytes := [][]*wire.FunctionLoad{nil}, proto.Size(listeners)
 	for _, f := range functions {
 		entryBytes := proto.Size(f) + 4
 		partBytes += entryBytes
@@ -271,14 +277,14 @@ func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
 		}
 		parts[len(parts)-1] = append(parts[len(parts)-1], f)
 	}
-	if len(parts) == 0 {
-		parts = [][]*wire.FunctionLoad{nil}
-	}
 	for i, part := range parts {
 		r.sequence++
 		message := &wire.LoadReport{
 			Edge: r.EdgeName, Incarnation: r.Incarnation, Epoch: r.reportedEpoch, Sequence: r.sequence, Full: isFullReport,
 			Functions: part,
+		}
+		if i == 0 {
+			message.Listeners = listeners
 		}
 		if isFullReport {
 			message.Part, message.Parts = uint32(i), uint32(len(parts))

@@ -124,6 +124,7 @@ type Function struct {
 	streams          atomic.Int64 // sync calls whose response has begun but not ended
 	pending          atomic.Int64 // requests waiting for a replica
 	deliveries       atomic.Int64 // open async attempts and event calls
+	connections      atomic.Int64 // open connections to TCP ports, whether pending, active or idle
 	lastActivityAt   atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
 	stalledSince     atomic.Int64 // nowNanos when pending last decreased or rose from 0
 	syncBusyTime     busyTime
@@ -167,6 +168,15 @@ func (f *Function) BeginPending() (end func()) {
 		f.decActive()
 	}
 }
+
+// BeginConnection counts a connection to a TCP port, for display only. Call the returned function once when it closes.
+func (f *Function) BeginConnection() (end func()) {
+	f.connections.Add(1)
+	return func() { f.connections.Add(-1) }
+}
+
+// Connections returns the number of open connections to the function's TCP ports.
+func (f *Function) Connections() int64 { return f.connections.Load() }
 
 // Counts is a snapshot of a function's open work: sync calls (SyncCalls), those among them whose response has
 // begun (Streams), requests waiting for a replica (Pending), and async attempts and event calls (Deliveries).

@@ -6,6 +6,7 @@
 package message
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"net/http"
@@ -159,12 +160,11 @@ type outboundRequest struct {
 func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest {
 	callerHost, forwardedPrefix := headerValue(stored, hostHeaderName), headerValue(stored, "X-Forwarded-Prefix")
 	prefix := ""
-	if t.Spec.OwnsHost(callerHost) {
-		prefix = header.RootPrefix
+	host := header.UpstreamHost(t.Spec, callerHost, t.Address)
+	if t.Spec.OwnsHost(callerHost) || headerValue(stored, edgePortHeaderName) != "" {
+		prefix, host = header.RootPrefix, cmp.Or(callerHost, host)
 	}
-	o := &outboundRequest{
-		host: header.UpstreamHost(t.Spec, callerHost, t.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
-	}
+	o := &outboundRequest{host: host, path: stored.GetPath(), forwardedPrefix: forwardedPrefix}
 	o.forwardedHost = headerValue(stored, "X-Forwarded-Host")
 	if !strings.HasPrefix(o.path, "/") {
 		o.path = "/" + o.path
@@ -204,7 +204,7 @@ func (o *outboundRequest) buildRequestHeader(
 		for _, h := range stored.GetHeaders() {
 			name := textproto.CanonicalMIMEHeaderKey(h.GetName())
 			if header.IsHopByHop(name) || name == hostHeaderName || name == "Content-Length" || name == "X-Forwarded-Prefix" ||
-				extraHeaders[name] != nil {
+				name == edgePortHeaderName || extraHeaders[name] != nil {
 				continue
 			}
 			for _, value := range h.GetValues() {

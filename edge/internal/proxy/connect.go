@@ -36,6 +36,9 @@ const (
 // become available.
 func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange, error) {
 	for {
+		if err := x.lease.UsePort(x.Port); err != nil {
+			return nil, err
+		}
 		conn, backlogFull, err := f.dialReplica(ctx, x)
 		if err == nil {
 			x.lease.MarkReached()

@@ -93,6 +93,9 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		}
 	case errors.Is(err, errAcceptTimeout):
 		p = DialTimeoutProblem(x.lease.Function)
+	case errors.Is(err, replica.ErrForbiddenTarget):
+		p.Title, p.Detail = "Replica port not allowed", "This port leads to a port of SlimFaas itself, or to a replica "+
+			"that has no address of its own, so the request was not sent. Check the replica port in SlimFaas/Listen."
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
 			RetryAfter: time.Second,

@@ -58,6 +58,8 @@ type Call struct {
 	Start time.Time
 	// InitialLease is the lease of the replica to use. Serve ends the lease.
 	InitialLease *replica.Lease
+	// Port is the function's edge port on which the call arrived, or nil. It selects the replica's port.
+	Port *replica.Port
 	// SentExchange, if not nil, is a connection to the replica of InitialLease on which the event loop has
 	// already sent the whole request. Serve then only reads the response.
 	SentExchange upstream.Exchange
@@ -210,6 +212,9 @@ func (x *exchange) initHeaderRewriting(r *http.Request) {
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
+	if x.Port != nil && x.inboundHeaderInfo.Host != "" {
+		return x.inboundHeaderInfo.Host // as under the function's own host name
+	}
 	return header.UpstreamHost(x.lease.Function.Spec(), x.inboundHeaderInfo.Host, x.lease.Address)
 }
 

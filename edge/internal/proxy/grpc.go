@@ -52,6 +52,9 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 		outHeader[name] = append(outHeader[name], value)
 	})
 	for {
+		if err := x.lease.UsePort(x.Port); err != nil {
+			return nil, err
+		}
 		// net/http does not report when it has connected, so release the permit that limits concurrent dials
 		// now. Passing true (the dial was delayed) keeps that limit from being raised.
 		x.lease.MarkConnected(true)

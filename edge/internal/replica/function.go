@@ -60,6 +60,7 @@ type functionSnapshot struct {
 	lastStartCrashed  bool
 	crashDetail       string // the orchestrator's description of the last crash
 	history           StartHistory
+	grants            portGrants
 }
 
 // replicaHint is a replica that a scaler announced directly, ahead of the function table. It is used until it
@@ -244,6 +245,10 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 		lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastCrashDetail,
 	}
 	newSnapshot.history = oldSnapshot.history.withRecord(rec, time.Now())
+	newSnapshot.grants = oldSnapshot.grants
+	if rec != oldSnapshot.record {
+		newSnapshot.grants = oldSnapshot.grants.withRecord(rec, spec)
+	}
 	newStates := map[string]*replicaState{}
 	// addReplica adds r to the new snapshot. sourceHint is nil if r comes from the record.
 	addReplica := func(r *wire.Replica, sourceHint *replicaHint) {
@@ -259,6 +264,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 		entry := &Replica{
 			Name: r.GetName(), Instance: r.GetInstance(), Host: r.GetHost(),
 			State: r.GetState(), Probe: r.GetProbe(), StartupProbe: r.GetStartup(), state: state,
+			hasSharedAddress: r.GetSharedAddress(),
 		}
 		if r.GetWorker() != nil {
 			entry.Address = workerAddress(r)

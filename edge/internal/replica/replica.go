@@ -23,6 +23,8 @@ type Replica struct {
 	IsHinted      bool        // announced by a scaler, but not in the function table yet
 	state         *replicaState
 	hintExpiresAt time.Time // set if IsHinted
+	// hasSharedAddress is true if other processes have the same address, as with a pod on its host's network.
+	hasSharedAddress bool
 }
 
 // Values of replicaState.routingMode, which determine whether a replica may receive calls.

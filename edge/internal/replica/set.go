@@ -32,6 +32,9 @@ type Set struct {
 	OnAvailable func(*Function) `json:"Woken"`
 	// OnSlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
 	OnSlotsChanged func() `json:"SlotsChanged"`
+	// IsOwnAddress, if not nil, reports whether an address belongs to SlimFaas, so that no edge port may lead to it. Set
+	// it before the first Apply.
+	IsOwnAddress func(host string, port int) bool `json:"-"`
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
@@ -45,7 +48,8 @@ type Set struct {
 
 	timesReplicasAvoided atomic.Uint64
 
-	expectedRuns expectedRunAddresses
+	expectedRuns              expectedRunAddresses
+	functionsLackingAddresses atomic.Int64 // see functionSnapshot.lacksAddresses
 
 	mu   sync.Mutex                   // guards writers of the maps
 	jobs map[string]*functionSnapshot // by record name; used for the addresses of job runs
@@ -131,6 +135,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 			return nil
 		}
 		s.removeAddresses(f.snapshot.Load())
+		s.countMissingAddresses(f.snapshot.Load(), &functionSnapshot{})
 		s.eventIndex.update(f, f.snapshot.Load(), nil)
 		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
@@ -157,6 +162,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	}
 	s.addAddresses(f.snapshot.Load())
 	s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
+	s.countMissingAddresses(oldSnapshot, f.snapshot.Load())
 	return f
 }
 

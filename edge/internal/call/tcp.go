@@ -1,0 +1,81 @@
+package call
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// ErrNoData means that the client of a port with SlimFaas/TcpWakeOnData left or timed out before its first byte.
+var ErrNoData = errors.New("the client sent nothing, and SlimFaas/TcpWakeOnData waits for its first byte; turn that " +
+	"off if the server speaks first")
+
+// ServeTCP forwards an admitted connection to a TCP port of f, waking the function first if necessary. The connection
+// counts like a WebSocket. An error means that it was not forwarded, and explains that to users. The caller of ServeTCP
+// closes conn.
+func (h *Handler) ServeTCP(
+	ctx context.Context, conn *net.TCPConn, f *replica.Function, port *replica.Port, caller quota.Caller,
+) error {
+	timeout := callTimeout(f.Spec())
+	if err := h.UpgradeSlots.Take(caller, 1); err != nil {
+		return describeTCPError(err, timeout)
+	}
+	defer h.UpgradeSlots.Release(caller, 1)
+	if port.WakeOnData && !awaitFirstByte(ctx, conn, timeout) {
+		return ErrNoData
+	}
+	defer f.Load().BeginConnection()()
+	lease, _, err := h.Waker.Acquire(ctx, f, caller, timeout)
+	if err != nil {
+		return describeTCPError(err, timeout)
+	}
+	start := time.Now()
+	err = h.Forwarder.ServeTCP(ctx, conn, &proxy.Call{
+		Start: start, InitialLease: lease, Port: port, FailoverTimeout: timeout,
+		StreamIdleTimeout: f.Spec().StreamIdleTimeout,
+		TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
+			return f.TryLeaseReplica(load.Sync, wasTried)
+		},
+		WaitForLease: func(backlogFull bool) (*replica.Lease, bool) {
+			return h.waitForLease(ctx, f, caller, load.Sync, start.Add(timeout), backlogFull)
+		},
+	})
+	return describeTCPError(err, timeout)
+}
+
+// awaitFirstByte reports whether the client sends something within timeout.
+func awaitFirstByte(ctx context.Context, conn *net.TCPConn, timeout time.Duration) bool {
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	return conn.SetReadDeadline(time.Now().Add(timeout)) == nil && tcprelay.AwaitData(conn) == nil &&
+		conn.SetReadDeadline(time.Time{}) == nil
+}
+
+// describeTCPError adds the remedy to the reason why a connection was not forwarded.
+func describeTCPError(err error, timeout time.Duration) error {
+	var remedy string
+	switch {
+	case errors.Is(err, quota.ErrFull):
+		remedy = "raise EDGE_MAX_UPGRADED, which limits TCP connections and WebSockets"
+	case errors.Is(err, quota.ErrCallerLimit):
+		remedy = "raise EDGE_CALLER_PERCENT, or add the caller to EDGE_INTERNAL_CIDRS"
+	case errors.Is(err, replica.ErrTooManyPending):
+		remedy = "raise EDGE_PARKED_PER_FUNCTION or EDGE_PARKED_TOTAL"
+	case errors.Is(err, replica.ErrWaitTimeout):
+		remedy = "to wait longer than " + typed.FormatDuration(timeout) +
+			", raise DefaultSync.HttpTimeout of SlimFaas/Configuration"
+	case errors.Is(err, replica.ErrForbiddenTarget):
+		remedy = "check the replica port in SlimFaas/Listen"
+	default:
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
+}

@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Port is an edge port that the scaler has granted to a function. It is immutable.
+type Port struct {
+	Number      int
+	ReplicaPort int  // 0 selects the replica's first port
+	TCP         bool // raw TCP instead of HTTP
+	ForService  bool // allocated for a Kubernetes Service, not requested with SlimFaas/Listen
+	// AllowFrom lists the networks that a TCP port admits besides internal callers.
+	AllowFrom     []netip.Prefix
+	WakeOnData    bool // hold a TCP connection until its first byte before waking the function
+	ProxyProtocol bool // send a PROXY protocol header to the replica
+	// GrantedIn is the version of the record that has the grant. While a port moves between two functions, both may
+	// list it, and the newer grant takes precedence.
+	GrantedIn *wire.Version
+}
+
+// portGrants is what a function's records have said about its ports.
+type portGrants struct {
+	ports   []*Port
+	tcpOnly bool
+}
+
+// withRecord returns the grants after rec has arrived. A scaler that does not know about ports changes nothing.
+func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specification) portGrants {
+	if rec.GetDeleted() {
+		return portGrants{}
+	}
+	if !rec.GetAssignsPorts() {
+		return g
+	}
+	next := portGrants{tcpOnly: spec.TCPOnly}
+	for _, grant := range rec.GetPorts() {
+		if grant.GetPort() == 0 || max(grant.GetPort(), grant.GetReplicaPort()) > math.MaxUint16 {
+			continue
+		}
+		port := &Port{
+			Number: int(grant.GetPort()), ReplicaPort: int(grant.GetReplicaPort()), TCP: grant.GetTcp(),
+			ForService: grant.GetService() != "", WakeOnData: grant.GetWakeOnData(),
+			ProxyProtocol: grant.GetProxyProtocol(), GrantedIn: rec.GetVersion(),
+		}
+		for _, text := range grant.GetAllowFrom() {
+			if network, err := netip.ParsePrefix(text); err == nil { // an invalid entry admits nobody
+				port.AllowFrom = append(port.AllowFrom, network)
+			}
+		}
+		next.ports = append(next.ports, port)
+	}
+	return next
+}
+
+// Ports returns the function's edge ports. The caller must not modify them.
+func (f *Function) Ports() []*Port { return f.snapshot.Load().grants.ports }
+
+// Port returns the function's edge port with the given number, or nil.
+func (f *Function) Port(number int) *Port {
+	ports := f.Ports()
+	if i := slices.IndexFunc(ports, func(p *Port) bool { return p.Number == number }); i >= 0 {
+		return ports[i]
+	}
+	return nil
+}
+
+// IsTCPOnly reports whether the function has only TCP ports, and so cannot be called over HTTP.
+func (f *Function) IsTCPOnly() bool { return f.snapshot.Load().grants.tcpOnly }
+
+// ErrForbiddenTarget means that an edge port would lead to SlimFaas itself, or to a replica that has no address of its
+// own.
+var ErrForbiddenTarget = errors.New("the target is a port of SlimFaas, or the replica has no address of its own")
+
+// UsePort directs the lease to the replica port behind an edge port. It does nothing if port is nil. After
+// ErrForbiddenTarget, the replica must not be dialed.
+func (l *Lease) UsePort(port *Port) error {
+	if port == nil {
+		return nil
+	}
+	target := cmp.Or(port.ReplicaPort, l.Port)
+	isOwn := l.Function.set.IsOwnAddress
+	if l.IsWorker() || l.hasSharedAddress || isOwn != nil && isOwn(l.Host, target) {
+		return ErrForbiddenTarget
+	}
+	if target != l.Port {
+		redirected := *l.Replica
+		redirected.Port, redirected.Address = target, net.JoinHostPort(l.Host, strconv.Itoa(target))
+		l.Replica = &redirected
+	}
+	return nil
+}
+
+// MarkTCPEstablished records that the replica has accepted a raw TCP connection, which from now on counts as a stream.
+// It ends the replica's warm-up, whose limit on open calls would block clients that keep their connections open.
+func (l *Lease) MarkTCPEstablished() {
+	if l.state.isWarmingUp.Load() {
+		l.state.warmupResponseCount.Store(WarmupResponses)
+	}
+	l.MarkResponded()
+	l.MarkStreaming()
+}
+
+// lacksAddresses reports whether the function is about to get a replica whose address is not in its record yet.
+func (snapshot *functionSnapshot) lacksAddresses() bool {
+	missing := int(snapshot.record.GetWanted())
+	for _, r := range snapshot.record.GetReplicas() {
+		if r.GetHost() != "" && r.GetState() != wire.ReplicaState_REPLICA_STATE_GONE || r.GetWorker() != nil {
+			missing--
+		}
+	}
+	return missing > 0
+}
+
+// countMissingAddresses updates functionsLackingAddresses after a function's snapshot has been replaced.
+func (s *Set) countMissingAddresses(before, after *functionSnapshot) {
+	if after.lacksAddresses() {
+		s.functionsLackingAddresses.Add(1)
+	}
+	if before.lacksAddresses() {
+		s.functionsLackingAddresses.Add(-1)
+	}
+}
+
+// MayBeStarting reports whether a caller at addr could be a replica or job run that has started before its address
+// reached the function table.
+func (s *Set) MayBeStarting(addr netip.Addr) bool {
+	return s.MayBeNewJobRun(addr) || s.functionsLackingAddresses.Load() > 0 && len(s.ownersOf(addr)) == 0
+}
