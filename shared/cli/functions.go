@@ -105,8 +105,8 @@ func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls [FUNCTION]",
 		Short: "List functions with their state, URL and problems",
-		Long: `List the functions with their state, ready and desired replicas, and URL. Problems follow the table,
-each with the command to run next.`,
+		Long: `List the functions with their state, ready and desired replicas, and URL. Any problems are listed
+below the table, each with the command to run next.`,
 		Example: `  slimfaas ls
   slimfaas ls api      # one function
   slimfaas ls --watch  # print again after each change`,
@@ -131,6 +131,9 @@ each with the command to run next.`,
 			switch {
 			case err != nil:
 				return err
+			case name != "" && len(current.Functions) == 0 && c.Name() == "get":
+				return fmt.Errorf("no function or resource type is named %q%s; the types are functions, jobs, calls, "+
+					"dead-letters, workers and data", name, didYouMean(name, e.functionNames(ctx)))
 			case name != "" && len(current.Functions) == 0:
 				return e.UnknownFunctionError(ctx, name)
 			case *asJSON:

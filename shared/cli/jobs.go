@@ -161,7 +161,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, toRows := "/jobs/status", jobRows
-		emptyMessage := "No jobs found. See docs/guides/jobs.md for how to define one."
+		emptyMessage := "No jobs found. To define one, see " + repositoryURL + "docs/guides/jobs.md"
 		if len(args) == 1 {
 			path, toRows = "/job/"+url.PathEscape(args[0]), runRows
 			emptyMessage = "No runs found. Start one with `slimfaas run " + args[0] + "`."
@@ -256,7 +256,7 @@ func runRows(resp []byte) ([][]string, error) {
 		StartedAtTicks int64 `json:"StartTimestamp"`
 	}
 	err := json.Unmarshal(resp, &runs)
-	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}
+	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED"}}
 	for _, run := range runs {
 		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks)})
 	}
