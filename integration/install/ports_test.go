@@ -24,7 +24,9 @@ func (u *Up) waitForOutput(pattern string) (match []string) {
 func (u *Up) portURL() string { return u.waitForOutput(`also at (http://127\.0\.0\.1:[0-9]+)\n`)[1] }
 
 func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
+	t.Parallel()
 	machine := Machine{Command: localCommands(t)}
+	other := machine.Up(t, writeApp(t, "other", map[string]string{"index.html": "other"}))
 	dir := writeApp(t, "stable-port", map[string]string{"index.html": "at the root"})
 	up := machine.Up(t, dir)
 	up.URL = up.portURL()
@@ -59,19 +61,20 @@ func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
 	}
 	_ = listener.Close()
 
-	// While another project keeps the stack running, and again in a new stack.
-	other := machine.Up(t, writeApp(t, "other", map[string]string{"index.html": "other"}))
-	for range 2 {
+	restart := func(whileStopped func()) {
+		t.Helper()
 		firstURL := up.URL
 		up.CtrlC()
+		whileStopped()
 		up = machine.Up(t, dir)
 		up.URL = up.portURL()
 		if up.URL != firstURL {
 			t.Fatalf("the application moved from %s to %s:\n%s", firstURL, up.URL, up.Output())
 		}
 		up.Get("/", "at the root")
-		other.CtrlC()
 	}
+	restart(func() {})   // in the stack that the other project keeps running
+	restart(other.CtrlC) // in a new stack
 }
 
 func TestPortFlag(t *testing.T) {

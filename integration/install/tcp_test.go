@@ -186,7 +186,7 @@ func TestMariaDBClientWakesMariaDB(t *testing.T) {
 	}
 }
 
-func TestSSHAndGitWakeSSHD(t *testing.T) {
+func TestSSHClientWakesSSHD(t *testing.T) {
 	t.Parallel()
 	userName := currentUserForFullRun(t, "ssh", "ssh-keygen", "git", "/usr/sbin/sshd")
 	if os.Geteuid() == 0 { // sshd requires this directory, which its system service would create

@@ -158,8 +158,6 @@ func (s *stack) awaitEdgePorts(
 	ctx, cancel := context.WithTimeout(ctx, edgeSyncTimeout)
 	defer cancel()
 	urls, notes = map[string][]string{}, reserved.notes
-	// Like s.url, but without its port.
-	httpOrigin := s.url[:strings.LastIndexByte(s.url, ':')]
 	for _, f := range functions {
 		for _, p := range f.Spec.Listen {
 			if reserved.unavailable[p.Port] {
@@ -170,18 +168,28 @@ func (s *stack) awaitEdgePorts(
 			for !isOpen && ports.DescribeListener(p.Port) == "" && notify.Sleep(ctx, pollInterval/5) {
 				isOpen = s.isHeldByEdge(p.Port)
 			}
-			switch {
-			case !isOpen && !s.isHeldByEdge(p.Port):
+			if !isOpen && !s.isHeldByEdge(p.Port) {
 				notes = append(notes, fmt.Sprintf("warning: port %d is not open for %s; `slimfaas explain %s` says why",
 					p.Port, f.Name, f.Name))
-			case p.TCP:
-				urls[f.Name] = append(urls[f.Name], "tcp://127.0.0.1:"+strconv.Itoa(p.Port))
-			default:
-				urls[f.Name] = append(urls[f.Name], httpOrigin+":"+strconv.Itoa(p.Port))
+				continue
 			}
+			urls[f.Name] = append(urls[f.Name], s.plan.portURL(p))
 		}
 	}
 	return urls, notes
+}
+
+// portURL returns the URL of a function's port. The edge opens it on the host of its public address, without TLS.
+func (p launchPlan) portURL(port function.ListenPort) string {
+	host, _, _ := net.SplitHostPort(p.publicAddress(0))
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	address := net.JoinHostPort(host, strconv.Itoa(port.Port))
+	if port.TCP {
+		return "tcp://" + address
+	}
+	return "http://" + address
 }
 
 // hasAutomaticPorts reports whether functions get an HTTP port without asking. The edge opens such ports on the host
