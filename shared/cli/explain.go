@@ -25,6 +25,9 @@ type explanation struct {
 	PortExplanation string `json:"Port"`
 	LeadingScaler   string `json:"Leader"`
 
+	// Ports are the function's own ports on the edges.
+	Ports []explainedPort `json:"Ports"`
+
 	// Command and Images say what the replicas run. Older scalers send neither.
 	Command string   `json:"Command"`
 	Images  []string `json:"Images"`
@@ -44,6 +47,8 @@ type explanation struct {
 		InFlightSyncCalls int `json:"InFlight"`
 		// OpenStreams counts the streams and WebSockets among InFlightSyncCalls.
 		OpenStreams int `json:"Streams"`
+		// Connections counts the open TCP connections. Those that are active also count as OpenStreams.
+		Connections int `json:"Connections"`
 		// AwaitingReplica counts the requests that wait for a replica to become ready.
 		AwaitingReplica int `json:"Parked"`
 		EventDeliveries int `json:"Deliveries"`

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -92,6 +93,7 @@ func (result *explanation) describeCause(listedState string) string {
 
 func (result *explanation) summaryRows(functionURL, next string) (rows labeledRows) {
 	rows.add("URL", functionURL)
+	rows.add("Listens on", result.describePorts()...)
 	rows.add("Command", result.Command)
 	rows.add("Image", result.Images...)
 	if seconds := result.Activity.IdleTimeoutSeconds; seconds != nil {
@@ -131,13 +133,16 @@ func (result *explanation) detailRows() (rows labeledRows) {
 		rows.add("Reason", function.DisplayReason(result.Reason))
 	}
 	rows.add("Scaled by", result.ExternalAutoscaler)
-	streamLabel := "open streams or WebSockets"
-	if activity.OpenStreams == 1 {
+	if activity.Connections > 0 {
+		rows.add("TCP connections", strconv.Itoa(activity.Connections))
+	}
+	streams, streamLabel := max(activity.OpenStreams-activity.Connections, 0), "open streams or WebSockets"
+	if streams == 1 {
 		streamLabel = "open stream or WebSocket"
 	}
 	rows.add("Calls", formatLabeledCounts(
 		"running", max(activity.InFlightSyncCalls-activity.OpenStreams, 0)+activity.EventDeliveries,
-		streamLabel, activity.OpenStreams, "waiting for a replica", activity.AwaitingReplica,
+		streamLabel, streams, "waiting for a replica", activity.AwaitingReplica,
 		"queued", activity.QueuedAsync, "waiting for a retry", activity.AwaitingRetry,
 		"waiting for a callback", activity.AwaitingCallback,
 	))

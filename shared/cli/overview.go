@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
@@ -60,6 +61,10 @@ type listedFunction struct {
 	SleepsAtUnixMs int64  `json:"SleepsAt"`
 	DeadLetters    uint64 `json:"DeadLetters"`
 	Warning        string `json:"Warning"` // the first warning about its annotations
+
+	Ports       []portview.Port `json:"Ports"`
+	TCPOnly     bool            `json:"TCPOnly"` // it has no HTTP routes
+	Connections int             `json:"Connections"`
 
 	raw json.RawMessage // the entry as the edge sent it
 }
@@ -107,9 +112,13 @@ func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
 	}
 }
 
-// functionURL returns the URL of f, or only its path if the public address is unknown. It never uses the
-// internal port, where a function's scripts would run in a browser with the permissions of an operator.
+// functionURL returns the URL of f, only its path if the public address is unknown, or "" if it has no HTTP
+// routes. It never uses the internal port, where a function's scripts would run in a browser with the
+// permissions of an operator.
 func (o *overview) functionURL(f *listedFunction) string {
+	if f.TCPOnly {
+		return ""
+	}
 	path := "/function/" + f.Name + "/"
 	edge, err := url.Parse(o.edgeURL)
 	if err != nil {
@@ -147,6 +156,10 @@ func (o *overview) functionRows() [][]string {
 	// maxProblemWidth keeps the URLs in sight. The full text is in the issues below the table and in `explain`.
 	const maxProblemWidth = 64
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "VISIBILITY", "WHY", "URL"}}
+	hasPorts := slices.ContainsFunc(o.Functions, func(f listedFunction) bool { return len(f.Ports) > 0 })
+	if hasPorts {
+		rows[0] = append(rows[0], "PORTS")
+	}
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
@@ -157,9 +170,22 @@ func (o *overview) functionRows() [][]string {
 			reason = truncate(reason, maxProblemWidth)
 		}
 		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
-		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, o.functionURL(f)})
+		row := []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, cmp.Or(o.functionURL(f), "-")}
+		if hasPorts {
+			row = append(row, f.describePorts())
+		}
+		rows = append(rows, row)
 	}
 	return rows
+}
+
+// describePorts returns the ports of f and its open TCP connections, as in "5432/tcp, 2 connections".
+func (f *listedFunction) describePorts() string {
+	text := cmp.Or(portview.Join(f.Ports), "-")
+	if f.Connections > 0 {
+		text += ", " + pluralize(f.Connections, "connection")
+	}
+	return text
 }
 
 // needsExplanation reports whether `explain` would tell the user more about a possible problem of f.

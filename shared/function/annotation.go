@@ -143,6 +143,8 @@ func Warnings(name string, annotations map[string]string) []string {
 		case slices.Contains(unsupportedKeys, key):
 			diag.addWarning("%s is ignored: durable streams are not supported; %s subscribes to events, which are not stored",
 				key, AnnotationSubscribeEvents)
+		case key == AnnotationTargetFunction:
+			diag.addWarning("%s is ignored here: it belongs on the Kubernetes Service that leads to the function", key)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
 			diag.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
 				key, AnnotationDefaultTrust)

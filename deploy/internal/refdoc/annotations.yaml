@@ -15,7 +15,7 @@ intro: |
 
   Sections: [basics](#basics), [sleeping and waking](#sleeping-and-waking), [readiness](#readiness),
   [timeouts, retries and limits](#timeouts-retries-and-limits), [autoscaling](#autoscaling), [routing](#routing),
-  [events](#events), [access control](#access-control), [Kubernetes](#kubernetes), [Docker](#docker), [jobs](#jobs),
+  [ports](#ports), [events](#events), [access control](#access-control), [Kubernetes](#kubernetes), [Docker](#docker), [jobs](#jobs),
   [value formats](#value-formats).
 undocumented:
   SlimFaas/SubscribeStream: only recognized in order to warn that streams are not supported
@@ -287,6 +287,43 @@ sections:
         description: >-
           Requests under `AsyncPaths` that remain sync calls, selected by path prefix, query parameter or header. Use it for
           webhook senders that validate your endpoint with a POST, such as Microsoft Graph and Azure Event Grid.
+
+  - title: Ports
+    intro: >-
+      These annotations give a function ports of its own on the edges. The operator allows such ports with
+      `EDGE_LISTEN_PORTS`. See [Security](../operations/security.md) before you open a TCP port.
+    entries:
+      - name: SlimFaas/Listen
+        type: list of ports
+        example: 2222:22/tcp,3000
+        description: >-
+          Sends everything that arrives on these edge ports to the function. Each of the up to 32 items is
+          `EDGE_PORT[:REPLICA_PORT][/tcp]`. A port carries HTTP unless it ends in `/tcp`, and without `REPLICA_PORT` it leads to
+          the port that receives calls. An HTTP port has the function's usual access rules, and a TCP port admits only internal
+          callers. A function with only TCP ports and no `SlimFaas/Host` has no HTTP routes. If a port is not allowed or belongs
+          to another function, it stays closed and `slimfaas explain` gives the reason.
+      - name: SlimFaas/TcpAllowFrom
+        type: list
+        default: internal
+        example: 10.0.0.0/8,192.168.1.20
+        description: >-
+          Admits these CIDRs and addresses to the function's TCP ports, in addition to internal callers. `all` admits everyone
+          who can reach the port, and `internal` adds nobody. An item applies to every TCP port, including those of Kubernetes
+          Services, unless it starts with a port of `SlimFaas/Listen`, as in `2222=all`.
+      - name: SlimFaas/TcpWakeOnData
+        type: boolean or list of ports
+        default: "false"
+        example: "true"
+        description: >-
+          Wakes the function only after the client has sent its first byte, so that port scans and TCP health checks leave it
+          asleep. Do not use it if the server speaks first, as with MySQL or SMTP. A list selects ports of `SlimFaas/Listen`.
+      - name: SlimFaas/TcpProxyProtocol
+        type: boolean or list of ports
+        default: "false"
+        example: "true"
+        description: >-
+          Starts each TCP connection to a replica with a PROXY protocol v2 header, which carries the client's address. The server
+          must expect that header. A list selects ports of `SlimFaas/Listen`.
 
   - title: Events
     intro: See [Events](../guides/events.md).

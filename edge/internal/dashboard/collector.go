@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -101,6 +102,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		totalLoad := c.localLoad(f, now)
 		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
 		row.InFlight, row.PendingRequests, row.Streams = totalLoad.inFlight, totalLoad.pendingRequests, totalLoad.streams
+		row.Connections = totalLoad.connections
 		row.CallsPerSecond = roundToTenths(totalLoad.callsPerSecond)
 		row.ErrorsPerSecond = roundToTenths(totalLoad.errorsPerSecond)
 		asyncCalls := backlogs[row.Name]
@@ -192,6 +194,7 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
 	row.Host = HostOf(f)
+	row.Ports, row.TCPOnly = portview.Join(portview.FromGrants(record.GetPorts())), f.Spec().TCPOnly
 	if warnings := record.GetWarnings(); len(warnings) > 0 {
 		row.Warning = warnings[0]
 	}

@@ -107,6 +107,7 @@ func (e *peerEdge) trackFullReport(report *wire.LoadReport) {
 type loadTotal struct {
 	inFlight, pendingRequests       int64
 	streams                         int64 // the part of inFlight that is streaming
+	connections                     int64 // open TCP connections
 	callsPerSecond, errorsPerSecond float64
 	lastActiveAt                    time.Time // when the last call ended; zero if there was none
 	isIncomplete                    bool      // some edge has not sent a full report yet
@@ -133,6 +134,7 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 		}
 		total.inFlight += int64(reported.load.GetInFlight()) + int64(reported.load.GetDeliveries())
 		total.streams += int64(reported.load.GetStreams())
+		total.connections += int64(reported.load.GetConnections())
 		total.pendingRequests += int64(reported.load.GetParked())
 		total.recentCalls.Add(load.DecodeOutcomes(reported.load, reported.receivedAt, now))
 		if at := load.ReportedPendingSince(reported.load, reported.receivedAt); !at.IsZero() &&

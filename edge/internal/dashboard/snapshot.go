@@ -39,6 +39,9 @@ type FunctionRow struct {
 	Warning string `json:"Warning,omitempty"`
 	// Host is the host name at which the function is served, or empty if it has none.
 	Host string `json:"Host,omitempty"`
+	// Ports lists the function's edge ports in one line. TCPOnly is true if it has no HTTP routes.
+	Ports   string `json:"Ports,omitempty"`
+	TCPOnly bool   `json:"TCPOnly,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
@@ -54,6 +57,8 @@ type FunctionRow struct {
 	PendingRequests int64 `json:"Parked,omitempty"`
 	// Streams counts those calls in flight that are open streams or upgraded connections.
 	Streams int64 `json:"Streams,omitempty"`
+	// Connections counts the open TCP connections, across all edges.
+	Connections int64 `json:"Connections,omitempty"`
 	// CallsPerSecond and ErrorsPerSecond are the rates of finished and failed calls, across all edges.
 	CallsPerSecond  float64 `json:"Calls,omitempty"`
 	ErrorsPerSecond float64 `json:"Errors,omitempty"`

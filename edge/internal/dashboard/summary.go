@@ -7,6 +7,8 @@ type FunctionSummary struct {
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, or 0 if that is unknown.
 	SleepsAtUnixMs int64  `json:"SleepsAt,omitempty"`
 	DeadLetters    uint64 `json:"DeadLetters,omitempty"`
+	// Connections counts the open TCP connections, across all edges.
+	Connections int64 `json:"Connections,omitempty"`
 	// Warning is the first warning about the function's annotations.
 	Warning string `json:"Warning,omitempty"`
 }
@@ -17,8 +19,9 @@ func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]Func
 	summaries, isIdle := map[string]FunctionSummary{}, map[string]bool{}
 	for i := range rows {
 		row := &rows[i]
-		if row.DeadLetters > 0 || row.Warning != "" {
-			summaries[row.Name] = FunctionSummary{DeadLetters: row.DeadLetters, Warning: row.Warning}
+		summary := FunctionSummary{DeadLetters: row.DeadLetters, Connections: row.Connections, Warning: row.Warning}
+		if summary != (FunctionSummary{}) {
+			summaries[row.Name] = summary
 		}
 		if row.State == Ready && row.IsIdle && row.QueuedCalls == 0 {
 			isIdle[row.Name] = true

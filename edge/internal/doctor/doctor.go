@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -77,6 +78,9 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		return cmp.Or(cmp.Compare(a.Program, b.Program), cmp.Compare(a.Name, b.Name))
 	})
 	for _, f := range d.Functions.All() {
+		for _, port := range portview.FromGrants(f.Record().GetPorts()) {
+			in.Ports = append(in.Ports, health.FunctionPort{Function: f.Name(), Port: port})
+		}
 		switch {
 		case len(f.UsableReplicas()) > 0:
 			in.Ready++

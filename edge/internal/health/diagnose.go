@@ -60,6 +60,8 @@ type Installation struct {
 	QueueLeader, LeadingScaler string
 	// The numbers of functions by state.
 	Ready, Starting, Asleep int
+	// Ports are the edge ports of all functions.
+	Ports []FunctionPort
 }
 
 // Check is the result of one of the checks of `slimfaas doctor`.
@@ -108,6 +110,9 @@ func Diagnose(in *Installation, now time.Time) []Check {
 		})
 		result.Issues = append(found, result.Issues...)
 		results = append(results, result)
+	}
+	if check, ok := checkTCPPorts(in); ok {
+		results = append(results, check)
 	}
 	return results
 }

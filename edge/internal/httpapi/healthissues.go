@@ -7,6 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/shared/portview"
 )
 
 // healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
@@ -45,6 +46,7 @@ func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *Req
 		entry.FunctionSummary = summaries[entry.Name]
 		if f, ok := a.FindFunction(entry.Name); ok {
 			entry.Address = a.publicAddressOf(f)
+			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.Spec().TCPOnly
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -35,7 +36,9 @@ type homeFunction struct {
 	IssueText string      `json:"TroubleText,omitempty"`
 
 	// Like the health issues, these are only for operators who pass ?troubles.
-	Address publicAddress `json:"Address,omitzero"`
+	Address publicAddress   `json:"Address,omitzero"`
+	Ports   []portview.Port `json:"Ports,omitempty"`
+	TCPOnly bool            `json:"TCPOnly,omitempty"` // the function has no HTTP routes
 	dashboard.FunctionSummary
 }
 

@@ -32,7 +32,7 @@ func (a *App) respondWithStatus(replySubject string) {
 	if workloads := a.workloads.Snapshot(); workloads.Synced && a.controller.Epoch() > 0 {
 		byFunction := map[string][]string{}
 		for name, f := range workloads.Functions {
-			byFunction[name] = f.Warnings
+			byFunction[name] = slices.Concat(f.Warnings, a.controller.PortFailures(f))
 		}
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
 	}

@@ -43,6 +43,8 @@ type Explanation struct {
 	// Port is the port on which replicas are called, and why. It is empty if there is no replica or only one
 	// candidate.
 	Port string `json:"Port"`
+	// Ports are the edge ports that the function has been granted.
+	Ports []PortStatus `json:"Ports,omitempty"`
 	// NotReadyReasons lists up to ten reasons why replicas cannot be made or are not ready, as far as the
 	// orchestrator tells, or why edges cannot reach replicas reported as ready.
 	NotReadyReasons []string `json:"NotReady"`
@@ -65,6 +67,7 @@ type ReplicaCounts struct {
 type DecisionInputs struct {
 	InFlight           int       `json:"InFlight"`
 	Streams            int       `json:"Streams"`
+	Connections        int       `json:"Connections,omitempty"` // open TCP connections
 	Pending            int       `json:"Parked"`
 	Deliveries         int       `json:"Deliveries"`
 	Queued             uint64    `json:"Queued"`
@@ -146,6 +149,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Warnings = append(e.Warnings, "its pods share their node's address (hostNetwork), "+
 			"so they are treated as external callers and cannot call private functions")
 	}
+	t.explainPorts(e, now, f)
 	if f.NoScaleDownReason != "" {
 		e.Warnings = append(e.Warnings, f.NoScaleDownReason)
 	}

@@ -3,10 +3,12 @@ package controller
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
+	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
@@ -46,6 +48,7 @@ type functionState struct {
 	refusingReplicas    []string // ready replicas that refuse the edges' connections
 	backlogFullReplicas []string // ready replicas whose accept backlog is full
 	unreachableReplicas []string // ready replicas that have never accepted an edge's connection
+	portFailures        []string // warnings for the ports that edges could not open
 	wakeErr             error    // why the orchestrator refuses to start the function
 	waitingFor          string   // what a drain or a scale-down waits for, as text for users
 	lastPublished       recordInputs
@@ -138,6 +141,7 @@ func (t *leaderTerm) decisionInputs(
 	now time.Time, workloads *workload.Snapshot, scaleDownBlocker string,
 ) []*decide.Function {
 	loads := t.EdgeLoads.ByFunction()
+	listeners := sync.OnceValue(func() []demand.EdgeListeners { return currentListeners(t.EdgeLoads, now) })
 	asyncCalls := t.QueueDemand.ByFunction()
 	lastWakeAt := t.Waker.LastWakes()
 	wakeErrors := t.Waker.WakeErrors()
@@ -152,6 +156,10 @@ func (t *leaderTerm) decisionInputs(
 		load, calls := loads[name], asyncCalls[name]
 		st.refusingReplicas = load.RefusingReplicas
 		st.backlogFullReplicas = load.BacklogFullReplicas
+		st.portFailures = nil
+		if len(fn.Ports) > 0 {
+			st.portFailures = portFailures(fn, listeners())
+		}
 		st.wakeErr = wakeErrors[name]
 		st.unreachableReplicas = load.UnreachableReplicas
 		input := &decide.Function{

@@ -21,6 +21,7 @@ type recordInputs struct {
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
 	unavailableReasons     []string
+	portFailures           []string
 	blockingPausedFunction string
 	keepAwakeStatus        wire.KeepAwake
 }
@@ -61,7 +62,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	inputs := recordInputs{
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
 		requestedReplicas: requestedReplicas, draining: draining,
-		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f),
+		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -70,6 +71,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
+		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -81,6 +83,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	) bool {
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
+	newRecord.Warnings = slices.Concat(inputs.portFailures, f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.KeepAwake = inputs.keepAwakeStatus

@@ -27,7 +27,7 @@ func BuildRecord(
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,
-		Ports:                 buildGrants(f.Ports),
+		Ports:                 BuildGrants(f.Ports),
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
@@ -41,8 +41,8 @@ func BuildRecord(
 	return record
 }
 
-// buildGrants converts a function's ports to their form in the function table.
-func buildGrants(ports []workload.Port) (grants []*wire.PortGrant) {
+// BuildGrants converts a function's ports to their form in the function table.
+func BuildGrants(ports []workload.Port) (grants []*wire.PortGrant) {
 	for _, port := range ports {
 		grant := &wire.PortGrant{
 			Port: uint32(port.Port), ReplicaPort: uint32(port.ReplicaPort), Tcp: port.TCP, Service: port.Service,

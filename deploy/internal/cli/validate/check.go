@@ -41,7 +41,8 @@ type Report struct {
 	JobCount      int
 	Findings      []Finding
 
-	functionNames map[string]bool // names of the objects that are annotated as functions
+	functionNames  map[string]bool // names of the objects that are annotated as functions
+	functionByPort map[int]string  // the first function that claims each port of SlimFaas/Listen
 	// missingFunctionWarnings has a warning for each set of SlimFaas annotations that lacks
 	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
 	// its pod template.
@@ -64,7 +65,7 @@ var ErrLocalManifest = errors.New("a local manifest")
 
 // CheckFile validates all YAML documents in the content of a file.
 func CheckFile(content []byte) (*Report, error) {
-	r := &Report{FileKind: "Kubernetes objects", functionNames: map[string]bool{}}
+	r := &Report{FileKind: "Kubernetes objects", functionNames: map[string]bool{}, functionByPort: map[int]string{}}
 	hasContent := false
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
@@ -134,6 +135,10 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
+	}
+	if isServiceForFunction(n) {
+		r.checkServiceForFunction(n)
+		return
 	}
 	if nameNode := mappingValue(mappingValue(n, "metadata"), "name"); nameNode != nil {
 		name = nameNode.Value
@@ -213,7 +218,8 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 			Line: n.Line, Name: name, Text: "it has SlimFaas annotations but is not a function: " + reason,
 		})
 	}
-	_, problems := function.Parse(strings.ToLower(name), annotations)
+	spec, problems := function.Parse(strings.ToLower(name), annotations)
+	r.checkPortClaims(n.Line, name, spec.Listen)
 	addFindings(true, problems.Strings()...)
 	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
 }

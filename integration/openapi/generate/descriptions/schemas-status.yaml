@@ -66,12 +66,32 @@ schemas:
       Trouble: &issueKind The kind of the function's most severe health issue.
       TroubleText: &issueText A description of that issue.
       Address: &address Where users reach the function.
+      Ports: &edgePorts The function's own ports on the edges (`SlimFaas/Listen` and Kubernetes Services).
+      TCPOnly: &tcpOnly True if the function has only TCP ports, and therefore no HTTP routes.
+  EdgePort:
+    go: shared/portview.Port
+    text: A port on the edges whose traffic goes to one function.
+    fields:
+      Port: The port on which the edges listen.
+      ReplicaPort: The replica's port that receives the traffic. Absent if it is the port that receives calls.
+      Protocol: "`http` or `tcp`."
+      Service: The name and port of the Kubernetes Service for which the port was allocated.
+      AllowFrom: The CIDRs that a TCP port admits in addition to internal callers.
+      WakeOnData: True if a TCP connection wakes the function only after the client's first byte.
+      ProxyProtocol: True if the edge sends a PROXY protocol v2 header to the replica.
+  EdgePortStatus:
+    go: scaler/internal/controller.PortStatus
+    text: A function's port and its state on the edges.
+    fields:
+      OpenOn: The edges that listen on the port.
+      ClosedOn: The edges that do not. The explanation's warnings give the reasons.
   FunctionSummary:
     go: edge/internal/dashboard.FunctionSummary
     text: Further facts about a function.
     fields:
       SleepsAt: &sleepsAt When the function will scale to zero if it gets no more calls, in Unix milliseconds.
       DeadLetters: &deadLetters The number of async calls that failed permanently.
+      Connections: &tcpConnections The number of open TCP connections, across all edges.
       Warning: &warning The first warning about the function's annotations.
   Link:
     go: edge/internal/httpapi.homeLink
@@ -125,6 +145,7 @@ schemas:
       AsyncCalls: Describes the reduced async concurrency of a function that has reported being busy.
       Awaited: The dependencies, or the condition for draining, that the function is waiting for.
       Port: The port on which replicas are called, and why. Empty if there was no choice.
+      Ports: *edgePorts
       NotReady: Up to ten reasons why replicas are missing, not ready or unreachable.
       Problems: &annotationErrors Errors in the function's annotations.
       Warnings: Warnings about the function's configuration.
@@ -144,6 +165,7 @@ schemas:
     fields:
       InFlight: &inFlight The number of calls in progress, across all edges.
       Streams: &streams How many of the calls in progress are open streams or upgraded connections.
+      Connections: *tcpConnections
       Parked: &pending The number of requests that are waiting for a replica.
       Deliveries: The number of deliveries that the edges have in progress.
       Queued: The number of async calls that are due and waiting for a replica.
@@ -484,6 +506,9 @@ schemas:
       InFlight: *inFlight
       Parked: *pending
       Streams: *streams
+      Connections: *tcpConnections
+      Ports: The function's own ports on the edges, as text.
+      TCPOnly: *tcpOnly
       Calls: Finished calls per second.
       Errors: Failed calls per second.
       Queued: The number of async calls that are waiting for their first attempt or a retry.

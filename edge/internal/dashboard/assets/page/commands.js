@@ -34,10 +34,10 @@ export class Copy extends Component {
 }
 
 // Commands lists the commands that call and inspect a function.
-export function Commands({ name, system }) {
+export function Commands({ name, system, tcpOnly }) {
   const commands = [
-    `slimfaas call ${name} /`, `slimfaas call ${name} / --async`, `slimfaas logs ${name} -f`,
-    `slimfaas explain ${name}`, system.Port && `curl -i ${addressOf({ Name: name }, system)}`,
+    ...(tcpOnly ? [] : [`slimfaas call ${name} /`, `slimfaas call ${name} / --async`]), `slimfaas logs ${name} -f`,
+    `slimfaas explain ${name}`, !tcpOnly && system.Port && `curl -i ${addressOf({ Name: name }, system)}`,
   ];
   return html`
     <div class="commands">

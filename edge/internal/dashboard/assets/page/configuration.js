@@ -9,13 +9,14 @@ const describeLimit = (total, perReplica) =>
 
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
-function listSettings(s, explanation) {
+function listSettings(s, explanation, ports) {
   const delays = s.RetryDelaysSeconds ?? [];
   const retryStatuses = s.RetryStatuses?.length > 0 ? ` on status ${s.RetryStatuses.join(", ")}` : "";
   const pathRules = (s.PathRules ?? []).map((rule) => `${rule.Path} is ${visibility(rule.Private)}`);
   return [
     ["Image", code(explanation?.Images?.join(", "))],
     ["Command", code(explanation?.Command)],
+    ["Listens on", ports, "Listen"],
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
@@ -37,14 +38,14 @@ function listSettings(s, explanation) {
 }
 
 // Configuration shows a function's effective settings, including defaults.
-export function Configuration({ settings, explanation }) {
+export function Configuration({ settings, explanation, ports }) {
   return html`
     <div>
       <div class="heading"><h2>Configuration</h2></div>
       ${settings
         ? html`
           <dl class="settings">
-            ${listSettings(settings, explanation).map(([title, value, annotation]) => html`
+            ${listSettings(settings, explanation, ports).map(([title, value, annotation]) => html`
               <dt title=${annotation && `SlimFaas/${annotation}`}>${title}</dt><dd>${value}</dd>`)}
           </dl>`
         : html`<p class="quiet">Loading…</p>`}

@@ -132,14 +132,14 @@ export class FunctionDetails extends Component {
             <${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />
           </div>
           <div class="stack">
-            <${Configuration} settings=${activity?.Settings} explanation=${explanation} />
+            <${Configuration} settings=${activity?.Settings} explanation=${explanation} ports=${f.Ports} />
             ${activity && html`<${Replicas} name=${f.Name} replicas=${activity.Replicas} />`}
           </div>
         </div>
         <div class="metrics"><${Metrics} name=${f.Name} range=${range} /></div>
         <div class="parts">
-          <${TestRequest} name=${f.Name} />
-          <${Commands} name=${f.Name} system=${system} />
+          ${!f.TCPOnly && html`<${TestRequest} name=${f.Name} />`}
+          <${Commands} name=${f.Name} system=${system} tcpOnly=${f.TCPOnly} />
           ${activity?.Hears.length > 0 && html`<${Events} ...${activity} />`}
         </div>
       </section>

@@ -15,9 +15,10 @@ export function go(change) {
   dispatchEvent(new Event("hashchange"));
 }
 
-// addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
-// own port must not be used, because a function's scripts would have operator permissions there.
-export function addressOf({ Name, Host }, { Port, TLS }) {
+// addressOf returns a function's URL on the public listener, or "" if it has none or the edge does not know it.
+// The dashboard's own port must not be used, because a function's scripts would have operator permissions there.
+export function addressOf({ Name, Host, TCPOnly }, { Port, TLS }) {
+  if (TCPOnly) return "";
   const scheme = TLS ? "https" : "http";
   const isLocal = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
   const hostIsReachable = Host?.endsWith(".localhost") ? isLocal && Port : Host;

@@ -30,6 +30,7 @@ export function alertsOf({ Name, State, Trouble, TroubleText: text = "", Dead, W
 
 // describeReason returns the reason for a function's state, without what the row already shows.
 export function describeReason(f) {
+  if (f.Connections > 0 && f.State === "Ready") return pluralize(f.Connections, "open TCP connection");
   if (f.Streams > 0 && f.State === "Ready") return `kept awake by ${pluralize(f.Streams, "open stream")}`;
   if (f.Idle) return f.SleepsAt ? "" : f.Calls ? "serving requests" : "recently active";
   return f.Why;

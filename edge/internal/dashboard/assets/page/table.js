@@ -38,8 +38,8 @@ export function afterPaint(then) {
 export function filterAndSort(functions, { view, find = "", sort = "" }) {
   const [, inView] = views[view] ?? views.all;
   const terms = find.toLowerCase().split(/\s+/).filter(Boolean);
-  const matches = ({ Name, State, Why, TroubleText = "", Warning = "" }) => {
-    const text = `${Name} ${State} ${Why} ${TroubleText} ${Warning}`.toLowerCase();
+  const matches = ({ Name, State, Why, TroubleText = "", Warning = "", Ports = "" }) => {
+    const text = `${Name} ${State} ${Why} ${TroubleText} ${Warning} ${Ports}`.toLowerCase();
     return terms.every((word) => text.includes(word));
   };
   const rows = [...functions.values()].filter((f) => inView(f) && (terms.length === 0 || matches(f)));
@@ -82,6 +82,7 @@ class Row extends Component {
           ${address && html`
             <a href=${address} title=${address} aria-label=${`Open ${f.Name}`}
               target="_blank" rel="noopener noreferrer">Open</a>`}
+          ${f.TCPOnly && html`<span class="quiet" title=${f.Ports}>TCP</span>`}
         </td>
       </tr>
       ${detail && html`

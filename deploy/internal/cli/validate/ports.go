@@ -1,0 +1,73 @@
+package validate
+
+import (
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// checkPortClaims warns about the ports of a function that an earlier function of the file claims too. Only the
+// cluster knows which of them gets the port. An object may repeat its own annotations, as on its pod template.
+func (r *Report) checkPortClaims(line int, name string, ports []function.ListenPort) {
+	for _, port := range ports {
+		switch other := r.functionByPort[port.Port]; other {
+		case "":
+			r.functionByPort[port.Port] = name
+		case name:
+		default:
+			r.addWarning(line, name, fmt.Sprintf("%s: %s also claims the port %d, and only one function can have it",
+				function.AnnotationListen, other, port.Port))
+		}
+	}
+}
+
+// isServiceForFunction reports whether n is a Kubernetes Service with SlimFaas/TargetFunction.
+func isServiceForFunction(n *yaml.Node) bool {
+	kind, annotations := mappingValue(n, "kind"), mappingValue(mappingValue(n, "metadata"), "annotations")
+	return kind != nil && kind.Value == "Service" && mappingValue(annotations, function.AnnotationTargetFunction) != nil
+}
+
+// checkServiceForFunction reports why the scaler would not serve a Service with SlimFaas/TargetFunction.
+func (r *Report) checkServiceForFunction(n *yaml.Node) {
+	var object struct {
+		Metadata metadata
+		Spec     struct {
+			Type      string
+			ClusterIP string `yaml:"clusterIP"`
+			Selector  map[string]string
+			Ports     []struct {
+				Port     int
+				Protocol string
+			}
+		}
+	}
+	if n.Decode(&object) != nil {
+		return
+	}
+	const key = function.AnnotationTargetFunction
+	addError := func(format string, args ...any) {
+		r.Findings = append(r.Findings, Finding{
+			Line: n.Line, Name: object.Metadata.Name, IsError: true, Text: fmt.Sprintf(format, args...),
+		})
+	}
+	if target := object.Metadata.Annotations[key]; !function.ValidName(target) {
+		addError("%s=%q: expected the name of a function in the Service's namespace", key, target)
+	}
+	switch spec := object.Spec; {
+	case spec.Type == "ExternalName":
+		addError("%s has no effect on a Service of type ExternalName; remove the type", key)
+	case spec.ClusterIP == "None":
+		addError("%s does not work on a headless Service, whose callers connect to its endpoints without "+
+			"translating the port; remove clusterIP: None", key)
+	case len(spec.Selector) > 0:
+		addError("%s has no effect while the Service has a selector; remove spec.selector", key)
+	}
+	for _, port := range object.Spec.Ports {
+		if port.Protocol != "" && port.Protocol != "TCP" {
+			r.addWarning(n.Line, object.Metadata.Name,
+				fmt.Sprintf("the port %d is not served: %s is not supported", port.Port, port.Protocol))
+		}
+	}
+}
