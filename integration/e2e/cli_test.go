@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"os"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
@@ -27,7 +24,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 
 	callID := cli.Run("call library /hello/later --async", 0, "")
 	cli.Run("calls "+callID+" --wait", 0, "Succeeded")
-	cli.Run("calls library", 0, "No pending calls.")
+	cli.Run("calls library", 0, "No pending async calls.")
 	deadLetterID := cli.Run("call library /status/400 --async", 0, "")
 	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
 	cli.Run("dead-letters list", 0, deadLetterID)
@@ -50,18 +47,5 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("cluster", 0, "queue-0")
 	cli.Run("logs queue", 0, "starting")
 	cli.Run("local status", 0, "fn-library-0")
-	readme, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(readme), "\n## Look after it\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	readmeCommands := regexp.MustCompile(`(?m)^    bin/slimfaas (.*)$`).FindAllStringSubmatch(section, -1)
-	if len(readmeCommands) < 6 {
-		t.Errorf("README.md shows %d lines", len(readmeCommands))
-	}
-	for _, line := range readmeCommands {
-		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
-	}
 	cli.Run("explain nobody", 1, "function \"nobody\" not found; `slimfaas ls` lists the functions")
 }

@@ -64,7 +64,7 @@ sections:
         default: "1"
         example: "2"
         dotnet: true
-        description: The number of replicas that start when the function wakes. It has at least this many while it is active.
+        description: The number of replicas that start when the function wakes from zero. Autoscaling does not go below it.
       - name: SlimFaas/Schedule
         type: JSON
         example: '{"TimeZoneID": "Europe/Paris", "Default": {"WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
@@ -252,7 +252,9 @@ sections:
         example: shop.example.com,*.shop.example.com
         description: >-
           Sends every request for these host names to the function, with its path and `Host` unchanged. An exact name takes
-          precedence over a wildcard, and a longer wildcard over a shorter one. `slimfaas up` adds `NAME.localhost`.
+          precedence over a wildcard, and a longer wildcard over a shorter one. An entry with a path, such as
+          `shop.example.com/api`, claims only that prefix, so that several functions of one namespace can share a host.
+          `slimfaas up` adds `NAME.localhost`.
       - name: SlimFaas/PreserveHost
         type: boolean
         default: "false"

@@ -7,16 +7,22 @@ const join = (...parts) => parts.filter(Boolean).join(", ");
 const describeLimit = (total, perReplica) =>
   join(total && `${total} in total`, perReplica && `${perReplica} per replica`);
 
+// describePort returns an edge port as its callers know it, with the external callers that it admits.
+function describePort({ Port, Service, Protocol, AllowFrom, OpenOn }) {
+  const notes = join(AllowFrom && `exposed to ${AllowFrom.join(" ")}`, OpenOn.length === 0 && "not open");
+  return `${Service ?? Port}/${Protocol}${notes && ` (${notes})`}`;
+}
+
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
-function listSettings(s, explanation, ports) {
+function listSettings(s, explanation) {
   const delays = s.RetryDelaysSeconds ?? [];
   const retryStatuses = s.RetryStatuses?.length > 0 ? ` on status ${s.RetryStatuses.join(", ")}` : "";
   const pathRules = (s.PathRules ?? []).map((rule) => `${rule.Path} is ${visibility(rule.Private)}`);
   return [
     ["Image", code(explanation?.Images?.join(", "))],
     ["Command", code(explanation?.Command)],
-    ["Listens on", ports, "Listen"],
+    ["Listens on", explanation?.Ports?.map(describePort).join(", "), "Listen"],
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
@@ -38,14 +44,14 @@ function listSettings(s, explanation, ports) {
 }
 
 // Configuration shows a function's effective settings, including defaults.
-export function Configuration({ settings, explanation, ports }) {
+export function Configuration({ settings, explanation }) {
   return html`
     <div>
       <div class="heading"><h2>Configuration</h2></div>
       ${settings
         ? html`
           <dl class="settings">
-            ${listSettings(settings, explanation, ports).map(([title, value, annotation]) => html`
+            ${listSettings(settings, explanation).map(([title, value, annotation]) => html`
               <dt title=${annotation && `SlimFaas/${annotation}`}>${title}</dt><dd>${value}</dd>`)}
           </dl>`
         : html`<p class="quiet">Loading…</p>`}

@@ -132,7 +132,7 @@ export class FunctionDetails extends Component {
             <${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />
           </div>
           <div class="stack">
-            <${Configuration} settings=${activity?.Settings} explanation=${explanation} ports=${f.Ports} />
+            <${Configuration} settings=${activity?.Settings} explanation=${explanation} />
             ${activity && html`<${Replicas} name=${f.Name} replicas=${activity.Replicas} />`}
           </div>
         </div>

@@ -38,8 +38,8 @@ export function afterPaint(then) {
 export function filterAndSort(functions, { view, find = "", sort = "" }) {
   const [, inView] = views[view] ?? views.all;
   const terms = find.toLowerCase().split(/\s+/).filter(Boolean);
-  const matches = ({ Name, State, Why, TroubleText = "", Warning = "", Ports = "" }) => {
-    const text = `${Name} ${State} ${Why} ${TroubleText} ${Warning} ${Ports}`.toLowerCase();
+  const matches = ({ Name, State, Why, TroubleText = "", Warning = "" }) => {
+    const text = `${Name} ${State} ${Why} ${TroubleText} ${Warning}`.toLowerCase();
     return terms.every((word) => text.includes(word));
   };
   const rows = [...functions.values()].filter((f) => inView(f) && (terms.length === 0 || matches(f)));
@@ -82,7 +82,7 @@ class Row extends Component {
           ${address && html`
             <a href=${address} title=${address} aria-label=${`Open ${f.Name}`}
               target="_blank" rel="noopener noreferrer">Open</a>`}
-          ${f.TCPOnly && html`<span class="quiet" title=${f.Ports}>TCP</span>`}
+          ${f.TCPOnly && html`<span class="quiet" title="Has only TCP ports">TCP</span>`}
         </td>
       </tr>
       ${detail && html`
@@ -169,7 +169,7 @@ export function Filters({ all, view, find }) {
 }
 
 // Table lists the first limit rows. The function named open is expanded with the component detail.
-export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, issues }) {
+export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, hosts, issues }) {
   const title = (name, text, about) => {
     const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
     return html`
@@ -181,7 +181,8 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
   const row = (f) => html`
     <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
-      address=${addressOf(f, system)} issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
+      address=${f.TCPOnly ? "" : addressOf(f.Name, hosts.get(f.Name), system)} issue=${issueOf(f, issues)}
+      now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
   `;
   return html`
