@@ -94,7 +94,7 @@ func TestPortsBesideOlderPrograms(t *testing.T) {
 				return err
 			}
 			info, err := c.Info(newEdge)
-			if err == nil && (explanation.Epoch <= previousEpoch || info.Table.Epoch != explanation.Epoch) {
+			if err == nil && (explanation.Epoch <= previousEpoch || info.Scaler.Epoch != explanation.Epoch) {
 				err = harness.ErrConditionNotMet
 			}
 			return err

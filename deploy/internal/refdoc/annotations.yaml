@@ -306,7 +306,6 @@ sections:
           to another function, it stays closed and `slimfaas explain` gives the reason.
       - name: SlimFaas/TcpAllowFrom
         type: list
-        default: internal
         example: 10.0.0.0/8,192.168.1.20
         description: >-
           Admits these CIDRs and addresses to the function's TCP ports, in addition to internal callers. `all` admits everyone

@@ -196,7 +196,7 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
-	row.TCPOnly = f.Spec().TCPOnly
+	row.TCPOnly = f.IsTCPOnly()
 	if warnings := record.GetWarnings(); len(warnings) > 0 {
 		row.Warning = warnings[0]
 	}
@@ -270,7 +270,7 @@ func predictSleepTime(f *replica.Function, lastActiveAt, now time.Time) time.Tim
 func (c *Collector) localLoad(f *replica.Function, now time.Time) (total loadTotal) {
 	counts := f.Load().Counts()
 	total.inFlight, total.pendingRequests = counts.SyncCalls+counts.Deliveries, counts.Pending
-	total.streams = counts.Streams
+	total.streams, total.connections = counts.Streams, f.Load().Connections()
 	total.recentCalls, total.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
 	if history := c.callCounts[f.Name()]; history != nil {
 		total.callsPerSecond, total.errorsPerSecond = history.ratesPerSecond()

@@ -46,7 +46,7 @@ func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *Req
 		entry.FunctionSummary = summaries[entry.Name]
 		if f, ok := a.FindFunction(entry.Name); ok {
 			entry.Address = a.publicAddressOf(f)
-			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.Spec().TCPOnly
+			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
 		}
 	}
 }
