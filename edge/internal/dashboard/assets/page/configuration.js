@@ -7,6 +7,12 @@ const join = (...parts) => parts.filter(Boolean).join(", ");
 const describeLimit = (total, perReplica) =>
   join(total && `${total} in total`, perReplica && `${perReplica} per replica`);
 
+// describePort returns an edge port as its callers know it, with the external callers that it admits.
+function describePort({ Port, Service, Protocol, AllowFrom, OpenOn }) {
+  const notes = join(AllowFrom && `exposed to ${AllowFrom.join(" ")}`, OpenOn.length === 0 && "not open");
+  return `${Service ?? Port}/${Protocol}${notes && ` (${notes})`}`;
+}
+
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
 function listSettings(s, explanation) {
@@ -16,6 +22,7 @@ function listSettings(s, explanation) {
   return [
     ["Image", code(explanation?.Images?.join(", "))],
     ["Command", code(explanation?.Command)],
+    ["Listens on", explanation?.Ports?.map(describePort).join(", "), "Listen"],
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],

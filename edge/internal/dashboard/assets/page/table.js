@@ -82,6 +82,7 @@ class Row extends Component {
           ${address && html`
             <a href=${address} title=${address} aria-label=${`Open ${f.Name}`}
               target="_blank" rel="noopener noreferrer">Open</a>`}
+          ${f.TCPOnly && html`<span class="quiet" title="Has only TCP ports">TCP</span>`}
         </td>
       </tr>
       ${detail && html`
@@ -180,7 +181,7 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
   const row = (f) => html`
     <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
-      address=${addressOf(f.Name, hosts.get(f.Name), system)} issue=${issueOf(f, issues)}
+      address=${f.TCPOnly ? "" : addressOf(f.Name, hosts.get(f.Name), system)} issue=${issueOf(f, issues)}
       now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
   `;
