@@ -1,0 +1,36 @@
+package web
+
+import (
+	"fmt"
+	"net"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+func TestDashboardShowsPortsAndConnections(t *testing.T) {
+	b := startBrowser(t)
+	port := cluster.ReservePortRange(t, 1)
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Env: []string{fmt.Sprint("EDGE_LISTEN_PORTS=", port)},
+		Functions: fmt.Sprintf(`  db:
+    command: [%q]
+    annotations: {SlimFaas/Function: "true", SlimFaas/Listen: "%d/tcp", SlimFaas/TcpAllowFrom: 10.0.0.0/8}
+`, filepath.Join(cluster.Bin(), "demo-function"), port),
+	})
+	c.Eventually(30*time.Second, "the port is open", func() error {
+		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+		if err == nil {
+			t.Cleanup(func() { _ = conn.Close() })
+		}
+		return err
+	})
+	page := b.openDashboard(dashboardURL(c, 0))
+	page.waitFor("the list shows the connection", jsRowContains("db", "1 open TCP connection"))
+	page.waitFor("the list has no link to the function", jsRow("db")+".querySelector('.url').innerText.trim() === 'TCP'")
+	page.waitFor("db opens", jsRow("db")+".querySelector('a').click(), true")
+	page.waitFor("the configuration has the port", jsPageContains(fmt.Sprintf("%d/tcp (exposed to 10.0.0.0/8)", port)))
+	page.waitFor("no HTTP call is offered", "!document.body.innerText.includes('slimfaas call')")
+}
