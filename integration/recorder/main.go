@@ -12,6 +12,7 @@
 //	                 the body of /health shows whether that time is over
 //	TAKES            maximum number of concurrent requests
 //	BUSY, AFTER      status and optional Retry-After for requests beyond TAKES
+//	TCP_GREETING     serve raw TCP instead of HTTP: send this text, then echo; nothing is recorded
 //
 // Query parameters control the response:
 //
@@ -280,6 +281,9 @@ func main() {
 	server := &http.Server{
 		Addr: net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), os.Getenv("PORT")), Handler: r,
 		ReadHeaderTimeout: 5 * time.Second,
+	}
+	if greeting := os.Getenv("TCP_GREETING"); greeting != "" {
+		serveTCPEcho(server.Addr, greeting)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()

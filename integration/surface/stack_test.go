@@ -509,9 +509,10 @@ func (s *stack) addEnvironmentFacts() {
 }
 
 // metricsWithoutSeries matches the metrics whose type this stack cannot show, because they have series only
-// with several queue nodes or on Kubernetes.
+// with several queue nodes, on Kubernetes, or for functions with ports.
 var metricsWithoutSeries = regexp.MustCompile(
-	`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_`)
+	`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_|` +
+		`^edge slimfaas_edge_(port_open|tcp_connections)`)
 
 // addMetricTypes adds the type from /metrics to the fact of each declared metric.
 func (s *stack) addMetricTypes() {
