@@ -37,6 +37,8 @@ type FunctionRow struct {
 	IssueText string      `json:"TroubleText,omitempty"`
 	// Warning is the first warning about the function's annotations, such as a misspelt name.
 	Warning string `json:"Warning,omitempty"`
+	// TCPOnly is true if the function has only TCP ports, and therefore no URL.
+	TCPOnly bool `json:"TCPOnly,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
@@ -52,6 +54,8 @@ type FunctionRow struct {
 	PendingRequests int64 `json:"Parked,omitempty"`
 	// Streams counts those calls in flight that are open streams or upgraded connections.
 	Streams int64 `json:"Streams,omitempty"`
+	// Connections counts the open TCP connections, across all edges.
+	Connections int64 `json:"Connections,omitempty"`
 	// CallsPerSecond and ErrorsPerSecond are the rates of finished and failed calls, across all edges.
 	CallsPerSecond  float64 `json:"Calls,omitempty"`
 	ErrorsPerSecond float64 `json:"Errors,omitempty"`
