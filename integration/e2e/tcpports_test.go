@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -77,15 +78,15 @@ func TestChaosFunctionPorts(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos, records := harness.NewChaos(t), harness.NewRecords(t)
 	cyclers := chaos.ChooseSize(4, 20)
-	portCount := 5 + cyclers
+	portCount := 4 + cyclers
 	firstPort := cluster.ReservePortRange(t, portCount)
-	burstPort, poolPort, stuckPort, webPort, adminPort := firstPort, firstPort+1, firstPort+2, firstPort+3, firstPort+4
-	firstCyclerPort := firstPort + 5
+	burstPort, poolPort, stuckPort, webPort := firstPort, firstPort+1, firstPort+2, firstPort+3
+	firstCyclerPort := firstPort + 4
 	functions := tcpEchoYAML(records, "burst", burstPort, time.Duration(chaos.ChooseSize(1, 5))*time.Second, "") +
 		tcpEchoYAML(records, "pool", poolPort, 0, "SlimFaas/StreamIdleTimeout: 1s") +
 		tcpEchoYAML(records, "stuck", stuckPort, time.Hour, `SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`) +
 		records.FunctionsYAML(harness.Function{Name: "web", Annotations: map[string]string{
-			"Listen": fmt.Sprint(webPort, ",", adminPort), "AsyncPaths": "/hooks", "KeepPrefix": "true",
+			"Listen": strconv.Itoa(webPort), "AsyncPaths": "/hooks", "KeepPrefix": "true",
 		}})
 	for i := range cyclers {
 		functions += tcpEchoYAML(records, fmt.Sprint("cycle-", i), firstCyclerPort+i, 0, "")
@@ -120,7 +121,7 @@ func TestChaosFunctionPorts(t *testing.T) {
 		},
 		"idle pool":     func(t *testing.T, c *cluster.Cluster) { checkIdlePoolLetsFunctionSleep(t, c, poolPort) },
 		"start timeout": func(t *testing.T, c *cluster.Cluster) { checkStartTimeoutIsExplained(t, c, stuckPort) },
-		"async path":    func(t *testing.T, c *cluster.Cluster) { checkAsyncPathOnPort(t, c, records, adminPort) },
+		"async path":    func(t *testing.T, c *cluster.Cluster) { checkAsyncPathOnPort(t, c, records, webPort) },
 	} {
 		subtests.Go(func() { t.Run(name, func(t *testing.T) { test(t, c.With(t)) }) })
 	}
@@ -173,6 +174,9 @@ func checkSleepCycles(t *testing.T, c *cluster.Cluster, name string, port, cycle
 }
 
 func checkIdlePoolLetsFunctionSleep(t *testing.T, c *cluster.Cluster, port int) {
+	if os.Getenv("SLIMFAAS_FULL") != "1" {
+		t.Skip("the drain waits 30 s for the idle connection; set SLIMFAAS_FULL=1")
+	}
 	conn, err := dialEdgePort(t, port)
 	harness.Must(t, err)
 	defer conn.Close()

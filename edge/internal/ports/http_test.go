@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -128,6 +129,21 @@ func TestHTTPPortsShareConnectionLimit(t *testing.T) {
 	f.dial(external, portOf(f.Addr))
 	f.dial(external, grant.Port)
 	f.eventually("one connection is turned away", func() bool { _, evicted := f.Server.Conns(); return evicted == 1 })
+}
+
+func TestStoredCallRemembersItsPort(t *testing.T) {
+	t.Parallel()
+	f, grant := start(t, edgetest.Config{}), &wire.PortGrant{Port: freePort(t), ReplicaPort: 9000}
+	web := f.open(record("web", 8000, grant))
+	r := httptest.NewRequest(http.MethodPost, "/", nil)
+	r.Header.Set("Slimfaas-Edge-Port", fmt.Sprint(grant.Port))
+	stored := message.NewStoredRequest(r, "/", "", nil, "/", false)
+	if message.EdgePortOf(stored, web) != nil {
+		t.Error("the caller's header chose the port")
+	}
+	if got := message.EdgePortOf(message.WithEdgePort(stored, web.Ports()[0]), web); got != web.Ports()[0] {
+		t.Errorf("got port %+v, want %+v", got, web.Ports()[0])
+	}
 }
 
 func TestTCPOnlyFunctionHasNoHTTPRoutes(t *testing.T) {
