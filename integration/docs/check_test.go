@@ -14,7 +14,7 @@ func TestCheckReportsBrokenReferences(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		decisionsPage: "# Decisions\n## 2. Time: `now`, and more\n",
-		"docs/page.md": "# A page\n## Same\n## Same\n[x](develop/decisions.md#2-time-now-and-more) [y](#same-1) " +
+		"docs/page.md": "# A page\n## Same\n## Same\n[x](development/decisions.md#2-time-now-and-more) [y](#same-1) " +
 			"ADR 2, TestA of shared/a/a_test.go, https://x.org/none.md, RFC 9110 §9.2\n",
 		"docs/wrong.md": "[x](none.md)\n[y](page.md#none)\nADR 3\nTestBoth\nshared/none/x.go\n" +
 			"`none.md`\nsee law 7\n",

@@ -150,6 +150,17 @@ func (s *shell) check(t *testing.T, page string, c command, retry bool) {
 	}
 }
 
+// skipUnlessInstalled skips a page whose examples need a program that is missing.
+func skipUnlessInstalled(t *testing.T, blocks []block) {
+	t.Helper()
+	for _, program := range []string{"curl", "node", "redis-server", "openssl"} {
+		isUsed := slices.ContainsFunc(blocks, func(b block) bool { return strings.Contains(b.text, program+" ") })
+		if _, err := exec.LookPath(program); err != nil && isUsed {
+			t.Skipf("%s is not installed", program)
+		}
+	}
+}
+
 func TestCommandsPrintWhatThePagesShow(t *testing.T) {
 	slots := make(chan struct{}, maxConcurrentPages)
 	for _, page := range listPages(t) {
@@ -159,6 +170,7 @@ func TestCommandsPrintWhatThePagesShow(t *testing.T) {
 		}
 		t.Run(testName(page), func(t *testing.T) {
 			t.Parallel()
+			skipUnlessInstalled(t, blocks)
 			slots <- struct{}{}
 			t.Cleanup(func() { <-slots })
 			s := startShell(t)

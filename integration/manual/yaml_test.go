@@ -76,6 +76,9 @@ func completeExample(text string) string {
 	return section + ":\n  shop:\n    command: sleep 1\n    annotations:" + indent + strings.ReplaceAll(text, "\n", indent)
 }
 
+// machineWarningPattern matches the warnings that depend on what is installed, rather than on the example.
+var machineWarningPattern = regexp.MustCompile(`(?m)^warning: .* (is not in PATH|does not exist)$`)
+
 // validate runs `slimfaas validate` on a file with this text. A warning counts as a failure.
 func validate(t *testing.T, text string) error {
 	t.Helper()
@@ -88,7 +91,7 @@ func validate(t *testing.T, text string) error {
 	command := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "validate", "example.yaml")
 	command.Dir = dir
 	output, err := command.CombinedOutput()
-	if err != nil || strings.Contains(strings.ToLower(string(output)), "warning") {
+	if err != nil || strings.Contains(machineWarningPattern.ReplaceAllString(string(output), ""), "warning") {
 		return errors.New("slimfaas validate: " + string(output))
 	}
 	return nil

@@ -1,7 +1,7 @@
 problemsIntroduction: |
   When SlimFaas itself rejects a request, the response has the media type `application/problem+json` (RFC 9457):
 
-  ```console
+  ```text
   $ curl -i http://127.0.0.1:30021/function/no-such-function
   HTTP/1.1 404 Not Found
   Content-Type: application/problem+json
