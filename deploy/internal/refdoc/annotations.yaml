@@ -397,8 +397,8 @@ sections:
         example: pause
         platforms: Docker
         description: >-
-          How an idle container sleeps. A paused container keeps its memory, but wakes in tens of milliseconds instead of about
-          300. While it is paused, `docker compose up` fails until you run `docker compose unpause`.
+          How an idle container sleeps. A paused container keeps its memory, but wakes much faster than a stopped
+          one. While it is paused, `docker compose up` fails until you run `docker compose unpause`.
       - name: SlimFaas/StopTimeoutSeconds
         type: duration
         unset: the container's stop timeout, and otherwise 10 seconds
