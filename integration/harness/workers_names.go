@@ -97,7 +97,7 @@ func (w WorkerCluster) CheckNameLimitAndForgetCommand() {
 		{"list", "key:partner"},
 		{"forget reports-0", "Cancel them"},
 		{"forget reports-live", "are connected"},
-		{"forget nobody", "No workers found"},
+		{"forget nobody", "No worker has registered the name"},
 		{"forget *-3", "only at the end"},
 		{"forget Inside", "names removed: 1"},
 		{"forget reports-*", "names removed: 2\nnames kept because they have workers or stored calls: 2"},
