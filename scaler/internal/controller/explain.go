@@ -136,8 +136,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		Replicas: countReplicas(f, st), Scaling: st.explainScaling(now), ScaledBy: externalScaler(f),
 		Inputs: DecisionInputs{
 			InFlight: input.OpenCalls.InFlight, Streams: input.OpenCalls.Streams, Pending: input.OpenCalls.WaitingForReplica,
-			Deliveries: input.OpenCalls.AsyncAndEventCalls,
-			Queued:     input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
+			Deliveries: input.OpenCalls.AsyncAndEventCalls, Connections: input.OpenCalls.Connections,
+			Queued: input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
 			AwaitingCallback:   input.AsyncCalls.AwaitingCallback,
 			Delayed:            input.AsyncCalls.Delayed,
 			IdleTimeoutSeconds: int(f.Spec.IdleTimeout(now) / time.Second),

@@ -77,7 +77,6 @@ func (t *leaderTerm) explainPorts(e *Explanation, now time.Time, f *workload.Fun
 		return
 	}
 	edges := currentListeners(t.EdgeLoads, now)
-	e.Inputs.Connections = t.EdgeLoads.ByFunction()[f.Name].Connections
 	e.Warnings = append(e.Warnings, portFailures(f, edges)...)
 	for _, port := range portview.FromGrants(publisher.BuildGrants(f.Ports)) {
 		status := PortStatus{Port: port, OpenOn: []string{}, ClosedOn: []string{}}

@@ -64,7 +64,8 @@ func TestExplainShowsPortsOnEachEdge(t *testing.T) {
 			report("open", true, &wire.Listeners{
 				Open: []uint32{5432}, Dropped: []*wire.PortError{{Port: 5432, Reason: "it did not start", AgeMs: 60_000}},
 			})
-			report("open", false, nil, &wire.FunctionLoad{Function: "db", Connections: 3}) // keeps the listeners
+			// A partial report without listeners changes none.
+			report("open", false, nil, &wire.FunctionLoad{Function: "db", InFlight: 3, Streams: 3, Connections: 3})
 			report("taken", true, &wire.Listeners{Failed: []*wire.PortError{{Port: 5432, Reason: "it is in use"}}})
 			report("older", true, nil)
 			fx.sleep(3 * time.Second)
@@ -74,6 +75,9 @@ func TestExplainShowsPortsOnEachEdge(t *testing.T) {
 			if len(e.Ports) != 1 || !slices.Equal(e.Ports[0].OpenOn, []string{"open"}) ||
 				!slices.Equal(e.Ports[0].ClosedOn, []string{"older", "taken"}) || e.Inputs.Connections != 3 {
 				t.Errorf("ports %+v, %d connections", e.Ports, e.Inputs.Connections)
+			}
+			if !strings.Contains(e.Reason, "an open TCP connection") {
+				t.Errorf("the reason is %q", e.Reason)
 			}
 			for _, want := range []string{
 				failure, "is not open on older; upgrade", "open closed a connection to 5432/tcp 1m3s ago: it did not start",

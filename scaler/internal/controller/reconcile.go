@@ -171,7 +171,7 @@ func (t *leaderTerm) decisionInputs(
 			ExistingReplicas: fn.ExistingReplicas(), SchedulingFailure: fn.SchedulingFailure(),
 			OpenCalls: decide.OpenCalls{
 				InFlight: load.InFlight, Streams: load.Streams, WaitingForReplica: load.WaitingForReplica,
-				AsyncAndEventCalls: load.AsyncAndEventCalls,
+				AsyncAndEventCalls: load.AsyncAndEventCalls, Connections: load.Connections,
 			},
 			AsyncCalls:        decide.AsyncCalls(calls),
 			LastWakeRequestAt: lastWakeAt[name],

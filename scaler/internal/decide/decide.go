@@ -287,6 +287,9 @@ func (ev *Evaluator) describeSleep(need wakeNeed, minReplicas int, idleTimeout t
 	case "":
 		return fmt.Sprintf("%s at %s unless it is called",
 			outcome, need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339))
+	case causeOpenConnection:
+		return fmt.Sprintf("%s %s after the last connection closes; close the client, "+
+			"or set %s to close idle connections", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
 	case causeOpenStream:
 		return fmt.Sprintf("%s %s after the last stream or WebSocket closes; close the client, "+
 			"or set %s to close idle streams", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)

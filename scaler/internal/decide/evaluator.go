@@ -92,8 +92,9 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 }
 
 const (
-	causeDeployed   = "its pod template changed (SlimFaas/WakeOnDeploy)"
-	causeOpenStream = "an open stream or WebSocket keeps it awake"
+	causeDeployed       = "its pod template changed (SlimFaas/WakeOnDeploy)"
+	causeOpenStream     = "an open stream or WebSocket keeps it awake"
+	causeOpenConnection = "an open TCP connection keeps it awake"
 )
 
 // wakeCause returns why f itself must run now, or "".
@@ -115,6 +116,8 @@ func (ev *Evaluator) workCause(f *Function) string {
 	switch {
 	case f.OpenCalls.WaitingForReplica > 0:
 		return "calls are waiting for a replica"
+	case f.OpenCalls.InFlight > 0 && f.OpenCalls.Connections >= f.OpenCalls.InFlight:
+		return causeOpenConnection
 	case f.OpenCalls.Streams > 0 && f.OpenCalls.Streams >= f.OpenCalls.InFlight:
 		return causeOpenStream
 	case f.OpenCalls.InFlight > 0:

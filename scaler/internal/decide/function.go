@@ -109,6 +109,7 @@ func (f *Function) HighestTriggerDemand() (trigger string, replicas int) {
 type OpenCalls struct {
 	InFlight           int // sync calls that a replica is serving
 	Streams            int // the InFlight calls that are streaming or upgraded
+	Connections        int // open TCP connections, which the other fields include
 	WaitingForReplica  int
 	AsyncAndEventCalls int // async attempts and event deliveries in progress
 }
