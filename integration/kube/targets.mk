@@ -1,11 +1,12 @@
 # Tests on a real Kubernetes cluster. Included by the root Makefile.
-.PHONY: kube-packages e2e-kube e2e-kube-full
+.PHONY: kube-last-release kube-packages e2e-kube e2e-kube-full
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
 demo_as = -image $(1)=$(CURDIR)/bin/demo-function,PORT=$(2)
 KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):dev=$(CURDIR)/bin/$(p) \
     -image slimfaas/$(p):next=$(CURDIR)/bin/$(p)$(comma)BUILD=next) \
   -image slimfaas/recorder:dev=$(CURDIR)/bin/recorder,HOST=0.0.0.0,PORT=8080,RECORD=/dev/null \
+  -image slimfaas/tier:dev=$(CURDIR)/bin/tier \
   $(call demo_as,axaguildev/fibonacci-api:latest,5000) $(call demo_as,axaguildev/fibonacci-batch:latest,5000) \
   $(call demo_as,library/mysql:8.0,3306)
 KUBE_TIMEOUT := 20m
@@ -23,6 +24,7 @@ bin/kubecluster: FORCE
 e2e-kube: kube-packages build ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
 	@cd scaler && go test -c -trimpath -o $(CURDIR)/bin/kube-conformance.test ./internal/orchestrator/kube
 	@cd integration && CGO_ENABLED=0 go build -trimpath -o $(CURDIR)/bin/recorder ./recorder
+	@cd integration/kube && GOWORK=off CGO_ENABLED=0 go build -trimpath -o $(CURDIR)/bin/tier ./cmd/tier
 	@cd integration/kube && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
 	  $(CURDIR)/bin/kubecluster -kwok -logs 4000 -components ../components $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
@@ -30,7 +32,10 @@ e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: KUBE_TIMEOUT := 3h
 e2e-kube-full: export HELM := $(CURDIR)/bin/helm
 e2e-kube-full: KUBE_TESTS += && cd ../helm && $(CURDIR)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
-e2e-kube-full: bin/helm e2e-kube ## run e2e-kube at full size, and test the Helm chart
+e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(LAST_RELEASE))/edge
+e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
+kube-last-release:
+	@integration/bench/base.sh $$(git rev-parse $(LAST_RELEASE))
 bin/helm: FORCE
 	@cd integration/kube/helm && GOWORK=off go build -o $(CURDIR)/bin/helm helm.sh/helm/v3/cmd/helm && \
 	  GOWORK=off go test -c -o $(CURDIR)/bin/kube-helm.test .

@@ -134,8 +134,8 @@ func (c *config) setOrchestrator(options *app.Options) error {
 	}
 	driver, err := kube.New(kube.Options{
 		Kubeconfig: c.Orchestrator.Kubeconfig, OwnNamespace: c.Orchestrator.OwnNamespace,
-		Namespaces: c.Orchestrator.Namespaces,
-		Jobs:       parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
+		Namespaces: c.Orchestrator.Namespaces, ServicePorts: options.ServicePorts,
+		Jobs: parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", envPrefix, kindKubernetes, err)

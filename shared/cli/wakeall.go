@@ -73,8 +73,8 @@ func (e *Edge) operatorOnlyOrOutdatedError() error {
 }
 
 // WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the
-// functions that are not awake. It returns an error if some are still not ready. poll fetches the progress of
-// the request to keep all functions awake.
+// functions that are not awake and the Services that depend on SlimFaas. It returns an error if some functions are
+// still not ready. poll fetches the progress of the request to keep all functions awake.
 func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
 	progress, err := poll(ctx)
 	for (err != nil || len(progress.Pending) > 0) && notify.Sleep(ctx, wakeAllPollInterval) {
@@ -97,9 +97,21 @@ func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Contex
 		}
 		fmt.Fprintf(out, "%s %s: %s\n", f.Name, state, printable.Escape(f.Reason))
 	}
+	printRoutedServices(out, progress.Services)
 	if n := len(progress.Pending); n > 0 {
 		return fmt.Errorf("%s did not become ready in time; the request stays in effect", pluralize(n, "function"))
 	}
 	fmt.Fprintf(out, "%s ready and kept awake\n", pluralize(progress.Ready, "function"))
 	return nil
+}
+
+// printRoutedServices names the Kubernetes Services that an uninstall would leave without working endpoints.
+func printRoutedServices(out io.Writer, services []string) {
+	for _, service := range services {
+		fmt.Fprintf(out, "Service %s needs its selector back: it points at the edges\n", printable.Escape(service))
+	}
+	if len(services) > 0 {
+		fmt.Fprintln(out, "If you restore a selector after the uninstall, also run in its namespace: "+
+			"kubectl delete endpointslice -l endpointslice.kubernetes.io/managed-by=scaler.slimfaas.io")
+	}
 }

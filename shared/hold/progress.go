@@ -2,7 +2,9 @@ package hold
 
 import (
 	"cmp"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -14,6 +16,9 @@ type Progress struct {
 	Ready   int        `json:"Ready"`
 	Pending []Function `json:"Pending"` // not ready yet
 	Skipped []Function `json:"Skipped"` // paused, or not scaled by SlimFaas and without replicas
+	// Services are the Kubernetes Services that are routed through the edges, as namespace/name. They stop
+	// working at an uninstall unless they get their selector back.
+	Services []string `json:"Services,omitempty"`
 }
 
 // Function identifies a function that is not awake yet or was skipped, and gives the reason.
@@ -31,6 +36,11 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 	for _, record := range records {
 		if record.GetDeleted() || record.GetKind() == wire.KindWorker {
 			continue
+		}
+		for _, port := range record.GetPorts() {
+			if service, _, _ := strings.Cut(port.GetService(), ":"); service != "" {
+				p.Services = append(p.Services, path.Join(record.GetNamespace(), service))
+			}
 		}
 		f := Function{Name: record.GetName(), Wanted: int(record.GetWanted()), Reason: record.GetReason()}
 		hasReadyReplica := false
@@ -55,5 +65,7 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 	byName := func(a, b Function) int { return cmp.Compare(a.Name, b.Name) }
 	slices.SortFunc(p.Pending, byName)
 	slices.SortFunc(p.Skipped, byName)
+	slices.Sort(p.Services)
+	p.Services = slices.Compact(p.Services)
 	return p
 }

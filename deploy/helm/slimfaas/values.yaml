@@ -46,6 +46,8 @@ edge:
   # A Secret of type kubernetes.io/tls. Port 5000 then accepts only TLS.
   tls:
     existingSecret: ""
+  # The ports that functions may claim with SlimFaas/Listen, which are also opened in the NetworkPolicy: "20000-20999,5432"
+  listenPorts: ""
   # Settings (docs/configuration.md), which take precedence over the chart's own: [{name: EDGE_IDLE_TIMEOUT, value: 600s}]
   env: []
   resources:
@@ -114,6 +116,13 @@ scaler:
 # Allow the scaler to run jobs (docs/guides/jobs.md) in the watched namespaces, within the limits of an admission
 # policy.
 jobs: false
+
+# Route existing Services through the edges (docs/guides/kubernetes-services.md).
+routedServices:
+  # The watched namespaces in which the scaler may write EndpointSlices: [shop]. It can then divert every Service there.
+  namespaces: []
+  # The edge ports to allocate, one for each port of a Service. They are opened in the edges' NetworkPolicy.
+  ports: 21000-21999
 
 # Allow the scaler to set pod deletion costs, so that a scale-down never deletes a pod with calls in flight.
 # It has no effect before Kubernetes 1.30.

@@ -477,6 +477,16 @@ sections:
         dotnet: true
         description: The images that a request may choose for a run. `*` is a wildcard.
 
+  - title: Kubernetes Services
+    intro: |
+      Set this annotation on a Service, not on a workload. See [Keep your Kubernetes Services](../guides/kubernetes-services.md).
+    entries:
+      - name: SlimFaas/TargetFunction
+        type: function
+        example: backend
+        platforms: Kubernetes
+        description: Routes the Service through the edges to this function, which must be in the Service's namespace. The Service must have a cluster IP and no selector.
+
   - title: Value formats
     intro: |
       These formats apply to annotations, [settings](../configuration.md) and the local manifest. Surrounding quotes and whitespace, a byte order mark and Windows line endings are ignored.

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path"
 	"runtime"
 	"strings"
@@ -38,9 +39,9 @@ func (c *Cluster) startRegistry(ctx context.Context) error {
 	return PushImage(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
 }
 
-// PushImage builds a FROM scratch image around one static binary and pushes it to the registry. The entrypoint is
-// named after the image, such as /edge for slimfaas/edge:dev, and runs as the unprivileged user 65532. env
-// holds NAME=value pairs.
+// PushImage builds a FROM scratch image around one binary and its shared libraries, and pushes it to the registry.
+// The entrypoint is named after the image, such as /edge for slimfaas/edge:dev, and runs as the unprivileged user
+// 65532. env holds NAME=value pairs.
 func PushImage(ctx context.Context, imageName, binaryPath string, env ...string) error {
 	entrypointName, _, _ := strings.Cut(path.Base(imageName), ":")
 	image, err := buildImage(binaryPath, entrypointName, env)
@@ -79,6 +80,9 @@ func buildImage(binaryPath, entrypointName string, env []string) (v1.Image, erro
 			}
 		}
 	}
+	if err := addSharedLibraries(tarWriter, binaryPath); err != nil {
+		return nil, err
+	}
 	if err := tarWriter.Close(); err != nil {
 		return nil, err
 	}
@@ -97,4 +101,27 @@ func buildImage(binaryPath, entrypointName string, env []string) (v1.Image, erro
 		return nil, err
 	}
 	return mutate.AppendLayers(imageWithoutLayers, layer)
+}
+
+// addSharedLibraries adds the libraries and the loader that a binary needs, at their paths on this machine.
+func addSharedLibraries(layer *tar.Writer, binaryPath string) error {
+	listing, _ := exec.Command("ldd", binaryPath).Output() // fails for a static binary, which needs none
+	for word := range strings.FieldsSeq(string(listing)) {
+		if !path.IsAbs(word) {
+			continue
+		}
+		library, err := os.ReadFile(word)
+		if err != nil {
+			return err
+		}
+		err = layer.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: word[1:], Mode: 0o755, Size: int64(len(library))})
+		if err != nil {
+			return err
+		}
+		_, err = layer.Write(library)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

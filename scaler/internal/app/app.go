@@ -90,17 +90,20 @@ type App struct {
 	tls                 *tlsconf.Files // nil if internal connections are unencrypted
 	leaderLockMayBeFree notify.Signal
 	// pausesChanged is signalled when the paused functions should be read again.
-	pausesChanged   notify.Signal
-	explainRequests chan explainRequest
-	querySlots      chan struct{} // semaphore for PromQL evaluations
-	stopping        atomic.Bool
+	pausesChanged notify.Signal
+	// edgePortsChanged is signalled when an edge reports its open ports.
+	edgePortsChanged notify.Signal
+	explainRequests  chan explainRequest
+	querySlots       chan struct{} // semaphore for PromQL evaluations
+	stopping         atomic.Bool
 }
 
 // New creates a scaler and opens its listeners. Call Run to start it.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
 		Options: options, leaderLockMayBeFree: notify.NewSignal(), pausesChanged: notify.NewSignal(),
-		explainRequests: make(chan explainRequest, explainWorkerCount), querySlots: make(chan struct{}, maxConcurrentQueries),
+		edgePortsChanged: notify.NewSignal(),
+		explainRequests:  make(chan explainRequest, explainWorkerCount), querySlots: make(chan struct{}, maxConcurrentQueries),
 	}
 	tlsConf, err := a.loadTLS()
 	if err != nil {
@@ -225,6 +228,7 @@ func (a *App) Run(ctx context.Context) error {
 	startTask("waker", a.waker.Run)
 	startTask("worker watch", a.watchWorkers)
 	startTask("pause watch", a.watchPauses)
+	startTask("Service routing", a.routeServices)
 	startTask("job watch", a.jobs.Watch)
 	for range explainWorkerCount {
 		startTask("explain worker", a.runExplainWorker)

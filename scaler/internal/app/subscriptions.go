@@ -78,6 +78,9 @@ func (a *App) onAssignedWake(msg []byte, _ string) {
 func (a *App) onEdgeLoadReport(msg []byte, _ string) {
 	var report wire.LoadReport
 	if a.decodeMessage(wire.SubjectLoad, msg, &report) && a.edgeLoads.Apply(time.Now(), &report) {
+		if report.GetListeners() != nil {
+			a.edgePortsChanged.Send()
+		}
 		a.controller.NotifyDemandChanged()
 	}
 }

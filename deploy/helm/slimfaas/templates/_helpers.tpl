@@ -60,3 +60,20 @@ secret:
   items: [{key: ca.crt, path: ca.crt}, {key: {{ $program }}.crt, path: tls.crt}, {key: {{ $program }}.key, path: tls.key}]
   {{- end }}
 {{- end }}
+
+{{- /* slimfaas.servicePorts ROOT is the edge ports for Services, or nothing if no namespace has opted in. */}}
+{{- define "slimfaas.servicePorts" -}}
+{{ if (.Values.routedServices).namespaces }}{{ .Values.routedServices.ports | default "21000-21999" }}{{ end }}
+{{- end }}
+
+{{- /* slimfaas.policyPorts RANGES turns "20000-20999,5432" into the ports of a NetworkPolicy rule. */}}
+{{- define "slimfaas.policyPorts" -}}
+{{- $ports := list -}}
+{{- range splitList "," (toString .) -}}
+{{- $ends := splitList "-" (trim .) -}}
+{{- $port := dict "port" (atoi (first $ends)) -}}
+{{- if gt (len $ends) 1 }}{{ $_ := set $port "endPort" (atoi (last $ends)) }}{{ end -}}
+{{- $ports = append $ports $port -}}
+{{- end -}}
+{{ toJson $ports }}
+{{- end }}

@@ -12,6 +12,9 @@
 - name: GOMEMLIMIT
   value: {{ include "slimfaas.goMemory" (list .Values.edge.resources "400MiB") }}
 {{- with .Values.edge }}
+{{- with .listenPorts }}
+- {name: EDGE_LISTEN_PORTS, value: {{ quote . }}}
+{{- end }}
 {{- if (.apiKeys).existingSecret }}
 - {name: EDGE_API_KEYS_FILE, value: /etc/slimfaas/api-keys/{{ .apiKeys.key | default "keys" }}}
 {{- end }}

@@ -42,3 +42,6 @@ spec:
     # Edges call each other's workers.
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: edge}}}]
       ports: [{port: 5004}]
+    {{- range compact (list (include "slimfaas.servicePorts" .) .Values.edge.listenPorts) }}
+    - ports: {{ include "slimfaas.policyPorts" . }}
+    {{- end }}

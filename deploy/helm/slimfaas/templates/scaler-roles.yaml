@@ -5,6 +5,9 @@
 - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
 # The scaler records Events on workloads, and lists them to learn why a StatefulSet gets no pods.
 - {apiGroups: [""], resources: [events], verbs: [list, create]}
+{{- if include "slimfaas.servicePorts" . }}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
+{{- end }}
 {{- end }}
 apiVersion: v1
 kind: ServiceAccount

@@ -17,6 +17,9 @@
 {{- with .Values.watchNamespaces }}
 - {name: SCALER_NAMESPACES, value: {{ join "," . | quote }}}
 {{- end }}
+{{- with include "slimfaas.servicePorts" . }}
+- {name: SCALER_SERVICE_PORTS, value: {{ quote . }}}
+{{- end }}
 {{- end }}
 
 {{- $scaler := .Values.scaler }}

@@ -283,6 +283,7 @@ schemas:
       Ready: The number of functions that have a ready replica.
       Pending: The functions that are not ready yet.
       Skipped: The functions that will not be woken, because they are paused or not scaled by SlimFaas.
+      Services: The Kubernetes Services that are routed through the edges and need their selector back before an uninstall, as `namespace/name`. Absent if there are none.
   UnreadyFunction:
     go: shared/hold.Function
     text: A function that has no ready replica.

@@ -52,8 +52,10 @@ type workloadObject struct {
 	// exist during a rollout.
 	containerNames, previousContainerNames []string
 
-	templateHash string
-	images       []string
+	templateHash    string
+	images          []string
+	namedPorts      []corev1.ContainerPort
+	usesHostNetwork bool
 }
 
 // revision returns a version that changes with the object's spec but not with its status. It also changes
@@ -110,6 +112,7 @@ type clusterCache struct {
 	// unscalableOwners holds the owners, such as a DaemonSet, of pods that are annotated as a function but
 	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
 	unscalableOwners map[string]workloadRef
+	routing          serviceRouting
 	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }
 
@@ -122,7 +125,7 @@ func newClusterCache(namespace string) *clusterCache {
 		services:                  map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
 		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
 		ownPodRequests: map[string]podResourceRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
-		unscalableOwners: map[string]workloadRef{},
+		unscalableOwners: map[string]workloadRef{}, routing: newServiceRouting(),
 	}
 }
 
@@ -185,6 +188,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		podLabels:        d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
 		templateHash: templateHash(&d.Spec.Template), images: containerImages(d.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
+		namedPorts:        namedPorts(&d.Spec.Template.Spec), usesHostNetwork: d.Spec.Template.Spec.HostNetwork,
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
 		o.progressDeadline = time.Duration(*deadline) * time.Second
@@ -217,6 +221,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		podLabels:         s.Spec.Template.Labels, containerNames: containerNames(s.Spec.Template.Spec.Containers),
 		templateHash: templateHash(&s.Spec.Template), images: containerImages(s.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&s.ObjectMeta),
+		namedPorts:        namedPorts(&s.Spec.Template.Spec), usesHostNetwork: s.Spec.Template.Spec.HostNetwork,
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
 		o.deletesVolumesOnScaleDown = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
@@ -407,7 +412,7 @@ func serviceIndexKey(s *servicePort) string {
 	return s.namespace + "/" + label + "=" + s.selector[label]
 }
 
-// servicesOf returns the ports of the Services that select a workload's pods, best first.
+// servicesOf returns the ports of the Services that select a workload's pods or name it, best first.
 func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
 	for label, value := range o.podLabels {
 		for _, s := range cluster.servicesByLabel[o.namespace+"/"+label+"="+value] {
@@ -416,6 +421,7 @@ func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort
 			}
 		}
 	}
+	ports = append(ports, cluster.routing.portHints(o)...)
 	sortByPreference(o.name, ports)
 	return ports
 }
@@ -460,8 +466,9 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
 		CreatedAt:       o.createdAt,
 		DesiredReplicas: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
-		NoScaleDownReason: o.noScaleDownReason(), Images: o.images,
+		NoScaleDownReason: o.noScaleDownReason(), Images: o.images, SharesHostAddress: o.usesHostNetwork,
 	}
+	w.ServicePorts, w.DriverWarnings = cluster.routing.describe(o)
 	if o.replicas > 0 {
 		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}

@@ -13,6 +13,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -35,7 +36,7 @@ func newScheme() *runtime.Scheme {
 	s := runtime.NewScheme()
 	for _, addToScheme := range []func(*runtime.Scheme) error{
 		appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
-		coordinationv1.AddToScheme, corev1.AddToScheme,
+		coordinationv1.AddToScheme, corev1.AddToScheme, discoveryv1.AddToScheme,
 	} {
 		utilruntime.Must(addToScheme(s))
 	}
@@ -44,7 +45,7 @@ func newScheme() *runtime.Scheme {
 }
 
 // client holds a REST client for each API group in use. They share one rate limiter.
-type client struct{ apps, core, autoscaling, batch, coordination rest.Interface }
+type client struct{ apps, core, autoscaling, batch, coordination, discovery rest.Interface }
 
 // newClient returns a client whose requests are bounded by timeout. Clients that watch pass 0 for no timeout.
 func newClient(config *rest.Config, qps float32, burst int, timeout time.Duration) (*client, error) {
@@ -68,6 +69,7 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 		{autoscalingv2.SchemeGroupVersion, &c.autoscaling},
 		{batchv1.SchemeGroupVersion, &c.batch},
 		{coordinationv1.SchemeGroupVersion, &c.coordination},
+		{discoveryv1.SchemeGroupVersion, &c.discovery},
 	} {
 		groupConfig := rest.CopyConfig(commonConfig)
 		groupConfig.GroupVersion, groupConfig.APIPath = &group.version, "/apis"

@@ -1,6 +1,6 @@
 // Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods,
 // Services and autoscalers, and modifies workloads only through the scale subresource (ADR 23). Given the
-// permissions, it also records Events and runs jobs.
+// permissions, it also records Events, runs jobs, and writes the EndpointSlices of Services that name a function.
 //
 // A watchSession is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
 // clusterCache, the in-memory state from which orchestrator.Workload values are derived.
@@ -23,6 +23,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -59,6 +60,8 @@ type Options struct {
 	OwnNamespace string
 	// Namespaces are watched for functions. The default is OwnNamespace, and "*" means all namespaces.
 	Namespaces []string
+	// ServicePorts are the edge ports to allocate for Services. If there are none, no Service is routed.
+	ServicePorts function.PortRanges
 	// Jobs are the configured jobs, in addition to those defined by CronJobs.
 	Jobs job.Configurations
 	Log  *slog.Logger // nil discards logs
@@ -72,6 +75,8 @@ type Driver struct {
 	leaseAPIClient *client  // for the Lease and Secrets
 	jobClient      *client
 	eventClient    *client
+	sliceClient    *client
+	servicePorts   function.PortRanges
 	configuredJobs job.Configurations
 	log            *slog.Logger
 	listCount      atomic.Uint64
@@ -93,6 +98,7 @@ type Driver struct {
 	lastProblemCheck  map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
 
 	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
+	routingChanged      notify.Signal // wakes RouteServices
 	pendingEvents       chan *corev1.Event
 
 	runMu          sync.Mutex
@@ -124,6 +130,8 @@ func New(options Options) (*Driver, error) {
 		deletionCostSetAt:        map[string]time.Time{},
 		sleepRecords:             sleepRecords{},
 		sleepRecordsChanged:      notify.NewSignal(),
+		routingChanged:           notify.NewSignal(),
+		servicePorts:             options.ServicePorts,
 		pendingEvents:            make(chan *corev1.Event, maxPendingEvents),
 	}
 	d.namespaces, err = parseNamespaces(options.Namespaces, ownNamespace)
@@ -139,6 +147,10 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	d.eventClient, err = newClient(config, eventQPS, eventQPS, requestTimeout)
+	if err != nil {
+		return nil, err
+	}
+	d.sliceClient, err = newClient(config, ScaleQPS, ScaleBurst, shortRequestTimeout)
 	if err != nil {
 		return nil, err
 	}

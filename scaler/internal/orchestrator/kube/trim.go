@@ -55,17 +55,23 @@ func trimTemplate(t *corev1.PodTemplateSpec) corev1.PodTemplateSpec {
 	for i := range t.Spec.Containers {
 		containers = append(containers, corev1.Container{Name: t.Spec.Containers[i].Name, Image: t.Spec.Containers[i].Image})
 	}
+	if len(containers) > 0 {
+		containers[0].Ports = namedPorts(&t.Spec) // which container has a port does not matter
+	}
 	annotations := relevantAnnotations(nil, t.Annotations)
 	annotations[templateHashKey] = templateHash(t)
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{Annotations: annotations, Labels: t.Labels},
-		Spec:       corev1.PodSpec{Containers: containers, Resources: sumRequests(&t.Spec)},
+		Spec:       corev1.PodSpec{Containers: containers, Resources: sumRequests(&t.Spec), HostNetwork: t.Spec.HostNetwork},
 	}
 }
 
 func trimService(object any) (any, error) {
 	if s, ok := object.(*corev1.Service); ok {
-		s.Spec = corev1.ServiceSpec{Type: s.Spec.Type, Selector: s.Spec.Selector, Ports: s.Spec.Ports}
+		s.Spec = corev1.ServiceSpec{
+			Type: s.Spec.Type, Selector: s.Spec.Selector, Ports: s.Spec.Ports, ClusterIP: s.Spec.ClusterIP,
+			IPFamilies: s.Spec.IPFamilies,
+		}
 		s.Status = corev1.ServiceStatus{}
 	}
 	return trimMeta(object)
@@ -121,15 +127,17 @@ func isSidecar(c *corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
-// trimOwnPod is trimPod for SlimFaas's own pods, whose resource requests are kept as well.
+// trimOwnPod is trimPod for SlimFaas's own pods, of which it also keeps the resource requests and what
+// EndpointSlices need.
 func trimOwnPod(object any) (any, error) {
 	p, ok := object.(*corev1.Pod)
 	if !ok {
 		return object, nil
 	}
-	requests := sumRequests(&p.Spec)
+	requests, nodeName, addresses := sumRequests(&p.Spec), p.Spec.NodeName, p.Status.PodIPs
+	labels := map[string]string{componentLabel: p.Labels[componentLabel]}
 	_, err := trimPod(p)
-	p.Spec.Resources = requests
+	p.Spec.Resources, p.Spec.NodeName, p.Status.PodIPs, p.Labels = requests, nodeName, addresses, labels
 	return p, err
 }
 
@@ -172,8 +180,12 @@ func trimMeta(object any) (any, error) {
 		}
 		meta.SetAnnotations(annotations)
 	case *corev1.Service:
+		var annotations map[string]string
+		if target, ok := meta.GetAnnotations()[function.AnnotationTargetFunction]; ok {
+			annotations = map[string]string{function.AnnotationTargetFunction: target}
+		}
 		meta.SetLabels(nil)
-		meta.SetAnnotations(nil)
+		meta.SetAnnotations(annotations)
 	}
 	if meta.GetName() == "" {
 		return nil, fmt.Errorf("an object without a name: %T", object)

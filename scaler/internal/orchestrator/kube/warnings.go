@@ -155,7 +155,9 @@ func resetWarning(changes []replicaChange, now time.Time) string {
 func (cluster *clusterCache) scalingWarnings(o *workloadObject, services []*servicePort) (warnings []string) {
 	var serviceNames []string
 	for _, s := range services {
-		serviceNames = append(serviceNames, s.name)
+		if len(s.selector) > 0 { // the others are routed through the edges
+			serviceNames = append(serviceNames, s.name)
+		}
 	}
 	slices.Sort(serviceNames)
 	for _, name := range slices.Compact(serviceNames) {
@@ -214,5 +216,5 @@ func (d *Driver) ExplainMissingFunction(name string) string {
 	if d.cluster == nil {
 		return ""
 	}
-	return d.cluster.unscalableWarning(name)
+	return cmp.Or(d.cluster.unscalableWarning(name), d.cluster.routing.missingTargetWarning(name))
 }

@@ -115,6 +115,7 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 		isPollingCreateError: map[workloadRef]bool{},
 	}
 	s.sessionCache = newClusterCache(d.singleNamespace())
+	s.sessionCache.routing.portRange, s.sessionCache.routing.ownNamespace = d.servicePorts, d.ownNamespace
 	s.sessionCache.onMisannotated = func(r workloadRef, why string) {
 		d.log.Warn("workload is not a function", "workload", r.key(), "reason", why)
 	}
@@ -169,6 +170,7 @@ func (s *watchSession) publishSnapshot() {
 	}
 	s.Driver.activeWatch, s.snapshotDelivered = s, true
 	s.sink.Reset(workloads, components)
+	s.routingChanged.Send()
 }
 
 // stopPublishing stops the publishing of changes.
@@ -244,14 +246,20 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				impactIfForbidden: "functions are called on the ports that their pods declare, not on those of their Services",
 				exampleObject:     &corev1.Service{}, trim: trimService,
 				put: func(s *watchSession, o any) []workloadRef {
-					return s.workloadsSelectedBy(s.sessionCache.putService(o.(*corev1.Service)))
+					service := o.(*corev1.Service)
+					routed := s.notifyRouter(s.sessionCache.routing.putService(service))
+					return appendMissing(routed, s.workloadsSelectedBy(s.sessionCache.putService(service)))
 				},
 				remove: func(s *watchSession, ns, name string) []workloadRef {
-					return s.workloadsSelectedBy(s.sessionCache.removeService(ns, name))
+					routed := s.notifyRouter(s.sessionCache.routing.removeService(objectName{ns, name}))
+					return appendMissing(routed, s.workloadsSelectedBy(s.sessionCache.removeService(ns, name)))
 				},
 				onForbidden: func(s *watchSession, ns string) { s.sessionCache.servicesForbidden[ns] = true },
 			},
 		)
+		if len(d.servicePorts) > 0 {
+			resources = append(resources, d.sliceResource(ns))
+		}
 	}
 	if d.ownNamespace != "" {
 		resources = append(resources, watchedResource{
@@ -262,11 +270,15 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			exampleObject:     &corev1.Pod{}, trim: trimOwnPod,
 			put: func(s *watchSession, o any) []workloadRef {
 				s.sessionCache.putOwnPod(o.(*corev1.Pod))
+				s.sessionCache.routing.putOwnPod(o.(*corev1.Pod))
+				s.routingChanged.Send()
 				s.updateOwnPodStatus(componentFromPod(o.(*corev1.Pod)))
 				return nil
 			},
 			remove: func(s *watchSession, _, name string) []workloadRef {
 				delete(s.sessionCache.ownPodRequests, name)
+				delete(s.sessionCache.routing.edges, name)
+				s.routingChanged.Send()
 				s.updateOwnPodStatus(orchestrator.Component{Name: name})
 				return nil
 			},

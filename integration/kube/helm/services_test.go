@@ -1,0 +1,36 @@
+package helm
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOnlyOptedInNamespacesLetTheScalerWriteSlices(t *testing.T) {
+	got := renderObjects(t, parseValues(t, "{watchNamespaces: ['*'], routedServices: {namespaces: [shop]}}"))
+	name := "slimfaas-services." + namespace
+	expectFields(t, got, scalerKey, "{name: SCALER_SERVICE_PORTS, value: 21000-21999}")
+	expectFields(t, got, "NetworkPolicy slimfaas-edge", "ports: [{port: 21000, endPort: 21999}]")
+	expectFields(t, got, "ClusterRole slimfaas-scaler."+namespace, "{resources: [endpointslices], verbs: [get, list, watch]}")
+	expectFields(t, got, "RoleBinding "+name+" in shop", "{kind: Role, name: "+name+"}",
+		"{name: slimfaas-scaler, namespace: "+namespace+"}")
+	for key, object := range got {
+		mayWrite := strings.Contains(toJSON(t, object), `"resources":["endpointslices"],"verbs":["create"`)
+		if mayWrite != (key == "Role "+name+" in shop") {
+			t.Errorf("%s allows writing EndpointSlices: %v", key, mayWrite)
+		}
+	}
+	if strings.Contains(renderManifest(t, namespace, nil), "endpointslices") {
+		t.Error("the default values grant access to EndpointSlices")
+	}
+}
+
+func TestListenPortsAreOpenedInTheNetworkPolicy(t *testing.T) {
+	for values, want := range map[string][]string{
+		"'20000-20999, 5432'": {"'20000-20999, 5432'", "ports: [{port: 20000, endPort: 20999}, {port: 5432}]"},
+		"5432":                {"'5432'", "ports: [{port: 5432}]"},
+	} {
+		got := renderObjects(t, parseValues(t, "edge: {listenPorts: "+values+"}"))
+		expectFields(t, got, edgeKey, "{name: EDGE_LISTEN_PORTS, value: "+want[0]+"}")
+		expectFields(t, got, "NetworkPolicy slimfaas-edge", want[1])
+	}
+}

@@ -1,0 +1,36 @@
+package app
+
+import (
+	"context"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/demand"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+// routeServices keeps Kubernetes Services pointed at the edges until ctx is done. It does nothing on other
+// platforms.
+func (a *App) routeServices(ctx context.Context) error {
+	if router, ok := a.Orchestrator.(orchestrator.ServiceRouter); ok {
+		router.RouteServices(ctx, a.readEdgePorts, a.edgePortsChanged)
+	}
+	return nil
+}
+
+// readEdgePorts returns the open ports of each edge, by name. It omits edges that have been silent for too long
+// or have not reported their ports yet. Of several incarnations of one edge, the last to report counts.
+func (a *App) readEdgePorts() map[string]orchestrator.EdgePorts {
+	latest := map[string]demand.EdgeListeners{}
+	for _, edge := range a.edgeLoads.Listeners() {
+		if edge.ReceivedAt.After(latest[edge.Edge.Name].ReceivedAt) {
+			latest[edge.Edge.Name] = edge
+		}
+	}
+	ports := map[string]orchestrator.EdgePorts{}
+	for name, edge := range latest {
+		if time.Since(edge.ReportedAt) < demand.MaxReportAge {
+			ports[name] = orchestrator.EdgePorts{Open: edge.Report.GetOpen(), ReportedAt: edge.ReportedAt}
+		}
+	}
+	return ports
+}

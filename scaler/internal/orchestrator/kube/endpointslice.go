@@ -1,0 +1,237 @@
+package kube
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+const (
+	// sliceManager is the managed-by label of the scaler's EndpointSlices, and installationLabel holds the
+	// namespace of the installation that they belong to.
+	sliceManager      = "scaler.slimfaas.io"
+	installationLabel = "slimfaas.io/installation"
+	// mirroringManager is the managed-by label of the slices that Kubernetes copies from an Endpoints object.
+	mirroringManager = "endpointslicemirroring-controller.k8s.io"
+	componentLabel   = "app.kubernetes.io/component"
+	// maxSliceEndpoints is the API server's limit.
+	maxSliceEndpoints = 1000
+)
+
+// edgePod holds the fields of an edge's pod that slices need.
+type edgePod struct {
+	name, nodeName string
+	uid            types.UID
+	addresses      []corev1.PodIP
+	isReady        bool
+}
+
+// putOwnPod stores one of SlimFaas's own pods if it is an edge. An edge is dropped as soon as its deletion is
+// requested, which leaves EDGE_DRAIN_DELAY to remove it from the slices while it still accepts connections.
+func (r *serviceRouting) putOwnPod(pod *corev1.Pod) {
+	delete(r.edges, pod.Name)
+	if pod.Labels[componentLabel] != "edge" || pod.DeletionTimestamp != nil || !componentFromPod(pod).Alive {
+		return
+	}
+	r.edges[pod.Name] = edgePod{
+		name: pod.Name, nodeName: pod.Spec.NodeName, uid: pod.UID, addresses: pod.Status.PodIPs,
+		isReady: slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+		}),
+	}
+}
+
+// address returns the edge's address of a family, or "".
+func (e *edgePod) address(family discoveryv1.AddressType) string {
+	for _, podIP := range e.addresses {
+		ip, err := netip.ParseAddr(podIP.IP)
+		if err == nil && ip.Is4() == (family == discoveryv1.AddressTypeIPv4) {
+			return podIP.IP
+		}
+	}
+	return ""
+}
+
+// sliceName returns the name of the slice for one port and address family of a Service. Each port has its own
+// slice, because an edge may listen on one port and not on another. The name is fixed, so that two scalers cannot
+// both create it, and unambiguous, because names of Services and ports have no dots.
+func sliceName(service objectName, portName string, family discoveryv1.AddressType) objectName {
+	parts := []string{service.name, portName, strings.ToLower(string(family)), "slimfaas"}
+	parts = slices.DeleteFunc(parts, func(part string) bool { return part == "" })
+	return objectName{service.namespace, strings.Join(parts, ".")}
+}
+
+// edgePortOf returns the port of one of the scaler's slices, or 0. slice may be nil.
+func edgePortOf(slice *discoveryv1.EndpointSlice) int {
+	if slice == nil || len(slice.Ports) != 1 || slice.Ports[0].Port == nil {
+		return 0
+	}
+	return int(*slice.Ports[0].Port)
+}
+
+// sliceWrite creates a slice if current is nil, deletes it if desired is nil, and otherwise updates it.
+type sliceWrite struct {
+	name, service    objectName
+	current, desired *discoveryv1.EndpointSlice
+}
+
+// slicePlan is what must change so that the routed Services point at the edges.
+type slicePlan struct {
+	writes    []sliceWrite
+	shortages map[objectName]string // why a Service lacks an edge port
+}
+
+// planSlices compares the slices with the Services and the edges. A standby only changes which edges a slice
+// lists. The leader also allocates ports, and creates and deletes slices.
+func (r *serviceRouting) planSlices(
+	now time.Time, allocator *portAllocator, reports map[string]orchestrator.EdgePorts, isLeading bool,
+) slicePlan {
+	in := &allocationInput{
+		now: now, portRange: r.portRange, claims: r.portClaims(), portsInSlice: map[int]bool{}, edges: r.edges,
+		reports: reports, isLeading: isLeading,
+	}
+	for _, slice := range r.ownSlices {
+		in.portsInSlice[edgePortOf(slice)] = true
+	}
+	assigned := allocator.assign(in)
+
+	plan := slicePlan{shortages: map[objectName]string{}}
+	obsolete := maps.Clone(r.ownSlices)
+	for _, claim := range in.claims {
+		service, port := r.services[claim.service], assigned[claim.portKey]
+		if port == 0 {
+			if isLeading {
+				plan.shortages[claim.service] = in.explainShortage()
+			}
+			continue
+		}
+		for _, family := range service.families {
+			name := sliceName(claim.service, claim.portName, family)
+			current := r.ownSlices[name]
+			delete(obsolete, name)
+			if !isLeading && edgePortOf(current) != port {
+				continue
+			}
+			desired := r.newSlice(service, claim.portName, family, port)
+			desired.Endpoints = r.chooseEndpoints(family, port, current, reports)
+			if !isUpToDate(current, desired) {
+				plan.writes = append(plan.writes, sliceWrite{name, claim.service, current, desired})
+			}
+		}
+	}
+	if isLeading {
+		for name, slice := range obsolete {
+			plan.writes = append(plan.writes, sliceWrite{name: name, service: r.serviceOfSlice[name], current: slice})
+		}
+	}
+	return plan
+}
+
+// portClaims returns the TCP ports of all routed Services, in a stable order. A Service keeps its edge ports while
+// its function is missing or invalid; no edge listens on them then.
+func (r *serviceRouting) portClaims() (claims []portClaim) {
+	for _, s := range r.services {
+		for i := range s.ports {
+			if r.refusalOf(s) != "" || !isTCPPort(&s.ports[i]) {
+				continue
+			}
+			claim := portClaim{portKey: portKey{s.objectName, s.ports[i].Name}}
+			if port, slice := r.storedPort(s, claim.portName); slice != nil {
+				claim.storedPort, claim.storedAt = port, slice.CreationTimestamp.Time
+			}
+			claims = append(claims, claim)
+		}
+	}
+	slices.SortFunc(claims, func(a, b portClaim) int {
+		return cmp.Or(cmp.Compare(a.service.namespace, b.service.namespace), cmp.Compare(a.service.name, b.service.name),
+			cmp.Compare(a.portName, b.portName))
+	})
+	return claims
+}
+
+// newSlice returns a slice without endpoints. The Service owns it, so that Kubernetes deletes both together.
+func (r *serviceRouting) newSlice(
+	s *routedService, portName string, family discoveryv1.AddressType, edgePort int,
+) *discoveryv1.EndpointSlice {
+	port := discoveryv1.EndpointPort{Name: &portName, Port: new(int32(edgePort)), Protocol: new(corev1.ProtocolTCP)}
+	for i := range s.ports {
+		if s.ports[i].Name == portName {
+			port.AppProtocol = s.ports[i].AppProtocol
+		}
+	}
+	return &discoveryv1.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: s.namespace, Name: sliceName(s.objectName, portName, family).name,
+			Labels: map[string]string{
+				discoveryv1.LabelServiceName: s.name, discoveryv1.LabelManagedBy: sliceManager,
+				installationLabel: r.ownNamespace,
+			},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: s.name, UID: s.uid}},
+		},
+		AddressType: family, Ports: []discoveryv1.EndpointPort{port},
+	}
+}
+
+// chooseEndpoints returns the ready edges that listen on port. An edge without a recent report stays as it is in
+// the current slice, so that neither a scaler's start nor an outage of the bus takes a Service down.
+func (r *serviceRouting) chooseEndpoints(
+	family discoveryv1.AddressType, port int, current *discoveryv1.EndpointSlice,
+	reports map[string]orchestrator.EdgePorts,
+) (endpoints []discoveryv1.Endpoint) {
+	for _, name := range slices.Sorted(maps.Keys(r.edges)) {
+		edge := r.edges[name]
+		report, hasReported := reports[name]
+		isListening := slices.Contains(report.Open, uint32(port))
+		if !hasReported && edgePortOf(current) == port {
+			isListening = slices.ContainsFunc(current.Endpoints, func(e discoveryv1.Endpoint) bool {
+				return e.TargetRef != nil && e.TargetRef.UID == edge.uid
+			})
+		}
+		address := edge.address(family)
+		if !edge.isReady || !isListening || address == "" || len(endpoints) == maxSliceEndpoints {
+			continue
+		}
+		endpoint := discoveryv1.Endpoint{
+			Addresses:  []string{address},
+			Conditions: discoveryv1.EndpointConditions{Ready: new(true), Serving: new(true), Terminating: new(false)},
+			TargetRef:  &corev1.ObjectReference{Kind: "Pod", Namespace: r.ownNamespace, Name: name, UID: edge.uid},
+		}
+		if edge.nodeName != "" {
+			endpoint.NodeName = &edge.nodeName // for the traffic policy Local
+		}
+		endpoints = append(endpoints, endpoint)
+	}
+	return endpoints
+}
+
+// isUpToDate reports whether current needs no write. Labels and annotations that others added do not matter.
+func isUpToDate(current, desired *discoveryv1.EndpointSlice) bool {
+	return current != nil &&
+		current.Labels[discoveryv1.LabelServiceName] == desired.Labels[discoveryv1.LabelServiceName] &&
+		equality.Semantic.DeepEqual(current.OwnerReferences, desired.OwnerReferences) &&
+		equality.Semantic.DeepEqual(current.Ports, desired.Ports) &&
+		equality.Semantic.DeepEqual(current.Endpoints, desired.Endpoints)
+}
+
+// trimSlice is the informer transform for EndpointSlices. Of other managers' slices, it keeps only two labels.
+func trimSlice(object any) (any, error) {
+	if s, ok := object.(*discoveryv1.EndpointSlice); ok && s.Labels[discoveryv1.LabelManagedBy] != sliceManager {
+		s.Labels = map[string]string{
+			discoveryv1.LabelServiceName: s.Labels[discoveryv1.LabelServiceName],
+			discoveryv1.LabelManagedBy:   s.Labels[discoveryv1.LabelManagedBy],
+		}
+		s.Annotations, s.OwnerReferences, s.Endpoints, s.Ports = nil, nil, nil, nil
+	}
+	return trimMeta(object)
+}

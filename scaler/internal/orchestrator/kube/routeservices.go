@@ -1,0 +1,210 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	resourceSlices = "endpointslices"
+	// minRoutingInterval is the minimum time between two passes over the slices, in which the watch usually
+	// delivers the previous pass's writes.
+	minRoutingInterval = 50 * time.Millisecond
+	// routingPollInterval is the maximum time between two passes while any Service is routed.
+	routingPollInterval = time.Second
+	// refusedWriteDelay is the time until a write that the API server refused is repeated.
+	refusedWriteDelay        = 5 * time.Second
+	maxConcurrentSliceWrites = 16
+)
+
+var _ orchestrator.ServiceRouter = (*Driver)(nil)
+
+// sliceResource returns how EndpointSlices are watched in a namespace. They are read wherever functions are
+// watched, so that a slice keeps its port reserved even where the scaler may no longer delete it.
+func (d *Driver) sliceResource(namespace string) watchedResource {
+	return watchedResource{
+		resourceClient: resourceClient{client: d.client.discovery, resource: resourceSlices, namespace: namespace},
+		group:          discoveryv1.GroupName, impactIfForbidden: "Services are not routed through the edges",
+		exampleObject: &discoveryv1.EndpointSlice{}, trim: trimSlice,
+		put: func(s *watchSession, o any) []workloadRef {
+			return s.notifyRouter(s.sessionCache.routing.putSlice(o.(*discoveryv1.EndpointSlice)))
+		},
+		remove: func(s *watchSession, ns, name string) []workloadRef {
+			return s.notifyRouter(s.sessionCache.routing.removeSlice(objectName{ns, name}))
+		},
+		onForbidden: func(s *watchSession, ns string) { s.sessionCache.routing.slicesForbidden[ns] = true },
+	}
+}
+
+// notifyRouter wakes RouteServices if a change affects any workload, and returns changed.
+func (d *Driver) notifyRouter(changed []workloadRef) []workloadRef {
+	if len(changed) > 0 {
+		d.routingChanged.Send()
+	}
+	return changed
+}
+
+// sliceFailure is the last failed write of a slice.
+type sliceFailure struct {
+	service objectName
+	reason  string
+	retryAt time.Time
+}
+
+// RouteServices implements orchestrator.ServiceRouter. It writes the EndpointSlices of the Services that name a
+// function (ADR 62). Every write is conditional on the version that it was planned from, so scalers cannot undo each
+// other's newer writes.
+func (d *Driver) RouteServices(
+	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, edgePortsChanged <-chan struct{},
+) {
+	if len(d.servicePorts) == 0 {
+		return
+	}
+	var allocator portAllocator
+	var failures map[objectName]sliceFailure
+	for notify.Sleep(ctx, minRoutingInterval) {
+		plan, isIdle := d.planRouting(&allocator, readEdgePorts())
+		failures = d.writeSlices(ctx, plan.writes, failures)
+		d.publishSliceErrors(plan.shortages, failures)
+		var poll <-chan time.Time
+		if !isIdle {
+			poll = time.After(routingPollInterval)
+		}
+		select {
+		case <-ctx.Done():
+		case <-d.routingChanged:
+		case <-edgePortsChanged:
+		case <-poll:
+		}
+	}
+}
+
+// planRouting plans the next writes, or none while the cache is stale. isIdle means that no Service is routed.
+func (d *Driver) planRouting(
+	allocator *portAllocator, reports map[string]orchestrator.EdgePorts,
+) (plan slicePlan, isIdle bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.activeWatch == nil {
+		return plan, false
+	}
+	routing, isLeading := &d.cluster.routing, d.lastProblemCheck != nil
+	return routing.planSlices(time.Now(), allocator, reports, isLeading), len(routing.services)+len(routing.ownSlices) == 0
+}
+
+// writeSlices performs the writes that are not waiting for a retry, and returns the failures by slice.
+func (d *Driver) writeSlices(
+	ctx context.Context, writes []sliceWrite, previous map[objectName]sliceFailure,
+) map[objectName]sliceFailure {
+	errs := make([]error, len(writes))
+	failures := map[objectName]sliceFailure{}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, maxConcurrentSliceWrites)
+	for i, write := range writes {
+		if failure := previous[write.name]; time.Now().Before(failure.retryAt) {
+			failures[write.name] = failure
+			continue
+		}
+		slots <- struct{}{}
+		wg.Go(func() {
+			errs[i] = d.writeSlice(ctx, write)
+			<-slots
+		})
+	}
+	wg.Wait()
+	for i, err := range errs {
+		// These errors mean that the cache is behind, and the watch will cause another pass.
+		if err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) ||
+			ctx.Err() != nil {
+			continue
+		}
+		name := writes[i].name
+		failure := d.describeFailure(writes[i], err)
+		if failure.reason != previous[name].reason {
+			d.log.Warn("EndpointSlice not written", "namespace", name.namespace, "name", name.name, "err", err)
+		}
+		failures[name] = failure
+	}
+	return failures
+}
+
+func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
+	api := d.sliceClient.discovery
+	var request *rest.Request
+	switch {
+	case w.current == nil:
+		request = api.Post().Body(w.desired)
+	case w.desired == nil:
+		request = api.Delete().Name(w.name.name).Body(&metav1.DeleteOptions{
+			Preconditions: &metav1.Preconditions{UID: &w.current.UID, ResourceVersion: &w.current.ResourceVersion},
+		})
+	default:
+		updated := w.current.DeepCopy()
+		maps.Copy(updated.Labels, w.desired.Labels)
+		updated.OwnerReferences = w.desired.OwnerReferences
+		updated.Ports, updated.Endpoints = w.desired.Ports, w.desired.Endpoints
+		request = api.Put().Name(w.name.name).Body(updated)
+	}
+	err := request.Namespace(w.name.namespace).Resource(resourceSlices).Do(ctx).Error()
+	if err == nil {
+		d.clearMissingPermission(resourceSlices, w.name.namespace)
+	}
+	return err
+}
+
+// describeFailure returns the reason and remedy for users, and when to try again.
+func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
+	failure := sliceFailure{service: w.service, reason: "writing its EndpointSlice failed: " + err.Error()}
+	if isForbidden(err) || apierrors.IsInvalid(err) {
+		failure.retryAt = time.Now().Add(refusedWriteDelay)
+	}
+	if isDeniedByRBAC(err) {
+		d.logMissingPermission(resourceSlices, discoveryv1.GroupName, w.name.namespace, "create, update, delete",
+			"Services in this namespace are not routed through the edges")
+		failure.reason = fmt.Sprintf("the scaler has no permission to write EndpointSlices in namespace %[1]s; "+
+			"add %[1]s to the chart's routedServices.namespaces, or with kustomize run: kubectl create rolebinding "+
+			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler",
+			w.name.namespace, d.ownNamespace)
+	}
+	return failure
+}
+
+// isDeniedByRBAC tells a missing permission from other causes of 403, such as a quota or an admission policy.
+func isDeniedByRBAC(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), " cannot ") &&
+		strings.Contains(err.Error(), `resource "`+resourceSlices+`"`)
+}
+
+// publishSliceErrors stores why Services cannot be routed, and republishes the functions for which that changed.
+func (d *Driver) publishSliceErrors(shortages map[objectName]string, failures map[objectName]sliceFailure) {
+	reasons := map[objectName]string{}
+	maps.Copy(reasons, shortages)
+	for _, failure := range failures {
+		reasons[failure.service] = max(reasons[failure.service], failure.reason) // the same one in every pass
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.activeWatch == nil {
+		return
+	}
+	routing := &d.cluster.routing
+	previous := routing.sliceErrors
+	routing.sliceErrors = reasons
+	for service := range routing.services {
+		if previous[service] != reasons[service] {
+			d.activeWatch.publishWorkloads(routing.targetsOf(service))
+		}
+	}
+}
