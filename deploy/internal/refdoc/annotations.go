@@ -30,7 +30,11 @@ func checkAnnotations(p page, code *inventory) error {
 		}
 		for _, e := range s.Entries {
 			described = append(described, e.Name)
-			errs = append(errs, e.checkComplete(), checkValues(e, parse))
+			errs = append(errs, e.checkComplete())
+			if s.ForServices {
+				continue
+			}
+			errs = append(errs, checkValues(e, parse))
 			if !s.ForJobs {
 				errs = append(errs, checkFields(e, code))
 			}

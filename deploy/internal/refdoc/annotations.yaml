@@ -480,9 +480,11 @@ sections:
   - title: Kubernetes Services
     intro: |
       Set this annotation on a Service, not on a workload. See [Keep your Kubernetes Services](../guides/kubernetes-services.md).
+    forServices: true
     entries:
       - name: SlimFaas/TargetFunction
         type: function
+        unset: the Service is not routed
         example: backend
         platforms: Kubernetes
         description: Routes the Service through the edges to this function, which must be in the Service's namespace. The Service must have a cluster IP and no selector.

@@ -21,10 +21,12 @@ type page struct {
 }
 
 type section struct {
-	Title   string  `yaml:"title"`
-	Intro   string  `yaml:"intro"`
-	ForJobs bool    `yaml:"forJobs"` // the entries are annotations of a job, not of a function
-	Entries []entry `yaml:"entries"`
+	Title   string `yaml:"title"`
+	Intro   string `yaml:"intro"`
+	ForJobs bool   `yaml:"forJobs"` // the entries are annotations of a job, not of a function
+	// ForServices means that the entries are annotations of a Kubernetes Service, which have no parser.
+	ForServices bool    `yaml:"forServices"`
+	Entries     []entry `yaml:"entries"`
 }
 
 // entry describes an annotation, a field of a JSON annotation, or a manifest key.

@@ -11,6 +11,6 @@ patches:
   - target: {kind: NetworkPolicy, name: slimfaas-edge}
     patch: |
       - {op: add, path: /spec/ingress/-, value: {ports: [{port: 21000, endPort: 21999}]}}
-  - target: {kind: ^(Cluster)?Role$, name: ^slimfaas-(scaler|functions)$}
+  - target: {kind: "^(Cluster)?Role$", name: "^slimfaas-(scaler|functions)$"}
     patch: |
       - {op: add, path: /rules/-, value: {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}}
