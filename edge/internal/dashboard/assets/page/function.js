@@ -138,8 +138,8 @@ export class FunctionDetails extends Component {
         </div>
         <div class="metrics"><${Metrics} name=${f.Name} range=${range} /></div>
         <div class="parts">
-          <${TestRequest} name=${f.Name} />
-          <${Commands} name=${f.Name} system=${system} />
+          ${!f.TCPOnly && html`<${TestRequest} name=${f.Name} />`}
+          <${Commands} name=${f.Name} system=${system} tcpOnly=${f.TCPOnly} />
           ${activity?.Hears.length > 0 && html`<${Events} ...${activity} />`}
         </div>
       </section>
