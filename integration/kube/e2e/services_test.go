@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -183,6 +182,8 @@ func waitUntilTiersSleep(t *testing.T) {
 
 func (a *threeTiers) moveServices(t *testing.T) {
 	annotateTiers(t, "SlimFaas/Function=true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=600")
+	inApp(t, "annotate", "deployment", "backend", "redis", "SlimFaas/DefaultVisibility=Private")
+	inApp(t, "annotate", "deployment", "redis", "SlimFaas/TcpAllowFrom=internal")
 	waitForExplanation(t, "backend", "Service backend selects its pods", true)
 	for _, tier := range tiers {
 		inApp(t, "patch", "service", tier, "-p",
@@ -271,7 +272,7 @@ func (a *threeTiers) addOlderEdge(t *testing.T) {
 	if binary == "" {
 		t.Skip("runs with make e2e-kube-full, which builds the last release")
 	}
-	err := cluster.PushImage(t.Context(), "slimfaas/edge:older", filepath.Clean(binary))
+	err := cluster.PushImage(t.Context(), "slimfaas/edge:older", binary)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -313,8 +314,8 @@ func (a *threeTiers) callRedisFromOutside(t *testing.T) {
 	if got := ping(); strings.Contains(got, "PONG") {
 		t.Fatal("the Service admitted an external caller to a TCP port")
 	}
-	waitForExplanation(t, "redis", "TcpAllowFrom", true)
-	inApp(t, "annotate", "deployment", "redis", "SlimFaas/TcpAllowFrom=all")
+	waitForExplanation(t, "redis", "is not an internal caller", true)
+	inApp(t, "annotate", "--overwrite", "deployment", "redis", "SlimFaas/TcpAllowFrom=all")
 	waitUntilTiersSleep(t)
 	if got := ping(); !strings.HasPrefix(got, "PONG") {
 		t.Errorf("the first connection to a sleeping Redis got %s", got)

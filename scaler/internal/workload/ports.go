@@ -113,7 +113,7 @@ func (f *Function) refusePort(port Port, reason string) {
 // Warning returns the warning text for a port that is not open.
 func (p Port) Warning(reason string) string {
 	if p.Service != "" {
-		return "Service " + p.Service + " is not served: " + reason
+		return function.UnservedServiceWarning(p.Service, reason)
 	}
 	return function.IgnoredPortWarning(p.ListenPort, reason)
 }
