@@ -144,9 +144,6 @@ func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 	if nameNode := mappingValue(mappingValue(n, "metadata"), "name"); nameNode != nil {
 		name = nameNode.Value
 	}
-	if isRoutedService(n) {
-		return // collectService checks it
-	}
 	if n.Kind != yaml.MappingNode {
 		for _, child := range n.Content {
 			r.checkNestedAnnotations(child, name)

@@ -82,35 +82,19 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 	})
 }
 
-// isRoutedService reports whether n is a Service that names a function.
-func isRoutedService(n *yaml.Node) bool {
-	kind, annotations := mappingValue(n, "kind"), mappingValue(mappingValue(n, "metadata"), "annotations")
-	return kind != nil && kind.Value == "Service" && mappingValue(annotations, function.AnnotationTargetFunction) != nil
-}
-
 // collectService remembers a Service through which callers could reach a function's pods directly, bypassing
-// the SlimFaas proxy. A Service that has only monitoring ports is ignored, as it is at run time. It also warns
-// about a Service that names a function but cannot be routed to it.
+// the SlimFaas proxy. A Service that has only monitoring ports is ignored, as it is at run time.
 func (r *Report) collectService(n *yaml.Node) {
 	type port struct{ Name string }
 	var object struct {
 		Metadata metadata
 		Spec     struct {
-			Type      string
-			ClusterIP string `yaml:"clusterIP"`
-			Selector  map[string]string
-			Ports     []port
+			Type     string
+			Selector map[string]string
+			Ports    []port
 		}
 	}
-	if n.Decode(&object) != nil {
-		return
-	}
-	if target, isRouted := object.Metadata.Annotations[function.AnnotationTargetFunction]; isRouted {
-		if refusal := function.ServiceRefusal(object.Spec.Type, object.Spec.ClusterIP, object.Spec.Selector); refusal != "" {
-			r.addWarning(n.Line, target, function.UnservedServiceWarning(object.Metadata.Name, refusal))
-		}
-	}
-	if len(object.Spec.Selector) == 0 || object.Spec.Type == "ExternalName" {
+	if n.Decode(&object) != nil || len(object.Spec.Selector) == 0 || object.Spec.Type == "ExternalName" {
 		return
 	}
 	isNonMonitoringPort := func(p port) bool {

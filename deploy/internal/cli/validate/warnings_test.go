@@ -29,7 +29,6 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	t.Parallel()
 	const deleteVolumesPolicy = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
 	const composeWithRedis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
-	const routedService = "{kind: Service, metadata: {name: store, annotations: {SlimFaas/TargetFunction: db}}, spec: {"
 	plainDeployment := workloadManifest("apps/v1", "Deployment", "", "")
 	// want is a part of the only expected finding, which prints as "line: name: warning: text". If want is
 	// empty, no finding is expected.
@@ -51,12 +50,9 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 		"foreign StatefulSet": {workloadManifest("apps.kruise.io/v1beta1", "StatefulSet", "", ""), "can scale only"},
 		"service": {serviceManifest("", "app: db, tier: 1", "redis") + plainDeployment,
 			"Service store selects its pods"},
-		"routed service":                 {plainDeployment + routedService + "}}", ""},
-		"headless service":               {routedService + "clusterIP: None}}", "db: warning: Service store is not served: it is headless"},
-		"routed service with a selector": {routedService + "selector: {app: db}}}", "both a selector and"},
-		"other pods":                     {plainDeployment + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
-		"other namespace":                {plainDeployment + serviceManifest("blog", "app: db", "redis"), ""},
-		"metrics service":                {plainDeployment + serviceManifest("shop", "app: db", "metrics"), ""},
+		"other pods":      {plainDeployment + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
+		"other namespace": {plainDeployment + serviceManifest("blog", "app: db", "redis"), ""},
+		"metrics service": {plainDeployment + serviceManifest("shop", "app: db", "metrics"), ""},
 		"depends_on list": {composeWithRedis + "  worker: {depends_on: [redis, gone]}",
 			"4: redis: warning: service worker depends on it"},
 		"depends_on mapping": {composeWithRedis + "  worker: {depends_on: {redis: {condition: service_healthy}}}",
