@@ -21,21 +21,6 @@ func ServiceWarning(service string) string {
 		" (docs/guides/kubernetes-services.md), or name the function in the " + AnnotationDependsOn + " of its callers"
 }
 
-// ServiceRefusal returns why a Kubernetes Service with these spec fields cannot be routed through the edges, or ""
-// if it can.
-func ServiceRefusal(serviceType, clusterIP string, selector map[string]string) string {
-	switch {
-	case serviceType == "ExternalName":
-		return "an ExternalName Service has no endpoints; use the type ClusterIP"
-	case clusterIP == "None":
-		return "it is headless, so callers would connect to an edge's address on the Service's own port, " +
-			"on which edges do not listen; annotate a Service that has a cluster IP instead"
-	case len(selector) > 0:
-		return "it has both a selector and " + AnnotationTargetFunction + "; remove one of them"
-	}
-	return ""
-}
-
 // UnservedServiceWarning returns the warning text for a Kubernetes Service, or one port of it, that names a
 // function but is not routed to it.
 func UnservedServiceWarning(service, reason string) string {

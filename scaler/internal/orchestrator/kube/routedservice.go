@@ -42,7 +42,7 @@ func newRoutedService(s *corev1.Service) *routedService {
 		objectName: objectName{s.Namespace, s.Name}, uid: s.UID, ports: s.Spec.Ports,
 		// With several namespaces, users know the function as name.namespace.
 		target:  objectName{s.Namespace, strings.TrimSuffix(strings.TrimSpace(target), "."+s.Namespace)},
-		refusal: function.ServiceRefusal(string(s.Spec.Type), s.Spec.ClusterIP, s.Spec.Selector),
+		refusal: serviceRefusal(&s.Spec),
 	}
 	for _, family := range s.Spec.IPFamilies {
 		routed.families = append(routed.families, discoveryv1.AddressType(family))
@@ -51,6 +51,20 @@ func newRoutedService(s *corev1.Service) *routedService {
 		routed.families = []discoveryv1.AddressType{discoveryv1.AddressTypeIPv4}
 	}
 	return routed
+}
+
+// serviceRefusal returns why a Service cannot be routed through the edges, or "" if it can.
+func serviceRefusal(spec *corev1.ServiceSpec) string {
+	switch {
+	case spec.Type == corev1.ServiceTypeExternalName:
+		return "an ExternalName Service has no endpoints; use the type ClusterIP"
+	case spec.ClusterIP == corev1.ClusterIPNone:
+		return "it is headless, so callers would connect to an edge's address on the Service's own port, " +
+			"on which edges do not listen; annotate a Service that has a cluster IP instead"
+	case len(spec.Selector) > 0:
+		return "it has both a selector and " + function.AnnotationTargetFunction + "; remove one of them"
+	}
+	return ""
 }
 
 // isHTTPPort reports whether a Service port carries HTTP/1.1 without TLS. appProtocol takes precedence over the
