@@ -17,7 +17,14 @@ const ReplicasWarning = "its manifest sets spec.replicas, so applying it overrid
 // Service.
 func ServiceWarning(service string) string {
 	return "Service " + service + " selects its pods: calls to that Service bypass the edge, so they neither wake the " +
-		"function nor keep it awake; call it through SlimFaas, or name it in the " + AnnotationDependsOn + " of its callers"
+		"function nor keep it awake; replace the Service's selector with the annotation " + AnnotationTargetFunction +
+		" (docs/guides/kubernetes-services.md), or name the function in the " + AnnotationDependsOn + " of its callers"
+}
+
+// UnservedServiceWarning returns the warning text for a Kubernetes Service, or one port of it, that names a
+// function but is not routed to it.
+func UnservedServiceWarning(service, reason string) string {
+	return "Service " + service + " is not served: " + reason
 }
 
 // UnscalableWarning returns the warning text for annotated pods whose owner, such as "Rollout shop", is of a
