@@ -17,7 +17,8 @@ var purePackages = []string{
 	"queue/internal/dispatch/slots", "queue/internal/fsm/...", "queue/internal/priority", "queue/internal/raftcmd",
 	"queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/plan",
-	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/printable", "shared/typed",
+	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
+	"shared/typed",
 }
 
 // impureImports are the standard packages that a pure package must not import.
