@@ -109,8 +109,8 @@ func TestBenchEdgeTCPIdleMemory(t *testing.T) {
 // its start to its first reply.
 func TestBenchEdgeTCPColdConnection(t *testing.T) {
 	skipWithout(t, "redis-server")
-	c, address := startTCPFunction(t, fmt.Sprintf(`command: [redis-server, --port, "{port}", --save, "", --dir, %q]`,
-		t.TempDir()), 1)
+	c, address := startTCPFunction(t, fmt.Sprintf(
+		`command: [redis-server, --port, "{port}", --bind, 127.0.0.1, --save, "", --dir, %q]`, t.TempDir()), 1)
 	var throughEdge, alone []float64
 	for range 3 * *rounds {
 		c.Eventually(time.Minute, "it sleeps", harness.AsleepCondition(c, "bench"))
@@ -148,6 +148,7 @@ func startTCPFunction(t *testing.T, launchYAML string, idleSeconds int) (*cluste
 		Env: []string{"LOG_LEVEL=warn", "EDGE_PROFILE=true", "EDGE_LISTEN_PORTS=" + port},
 		Functions: fmt.Sprintf(`  bench:
     %s
+    health: {tcp: true}
     annotations: {SlimFaas/Function: "true", SlimFaas/Listen: %s/tcp, SlimFaas/TimeoutSecondBeforeSetReplicasMin: "%d"}
 `, launchYAML, port, idleSeconds),
 	})
@@ -158,6 +159,7 @@ func startTCPFunction(t *testing.T, launchYAML string, idleSeconds int) (*cluste
 func startTCPEdge(t *testing.T, backend string) *proxyTarget {
 	t.Helper()
 	c, address := startTCPFunction(t, "debugUrl: http://"+backend, 3600)
+	harness.WaitForReadyReplicas(c, "bench", 1)
 	return &proxyTarget{
 		addr: address, pathPrefix: "/", pids: []int{c.PID("edge-0")},
 		adminAddr: fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"]),
@@ -202,6 +204,7 @@ func dialWhenListening(t *testing.T, address string) net.Conn {
 func askRedis(t *testing.T, address, command, wantReply string) net.Conn {
 	t.Helper()
 	conn := dialWhenListening(t, address)
+	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 	_, _ = io.WriteString(conn, command) // a failure shows in the reply
 	if reply, err := bufio.NewReader(conn).ReadString('\n'); err != nil || strings.TrimSpace(reply) != wantReply {
 		t.Fatalf("Redis replied %q, %v; want %s", reply, err, wantReply)

@@ -151,7 +151,9 @@ func TestNewReplicaIsAdmittedOnceItsAddressIsKnown(t *testing.T) {
 	starting.Wanted, started.Wanted, started.Replicas[0].Host = 1, 1, newReplica
 	f.apply(starting)
 	early, outsider := f.dial(newReplica, grant.Port), f.dial(external, grant.Port)
-	testkit.Consistently(t, 50*time.Millisecond, "nothing wakes", func() bool { return !db.Load().ActiveWithin(time.Hour) })
+	testkit.Consistently(t, 50*time.Millisecond, "nothing wakes", func() bool {
+		return !db.Load().ActiveWithin(time.Hour)
+	})
 	f.apply(started)
 	f.expect(early, greeting)
 	f.expectDropped(outsider, "is not an internal caller")

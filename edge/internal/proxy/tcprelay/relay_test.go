@@ -39,7 +39,9 @@ func connectedPair(t *testing.T) (dialed, accepted *net.TCPConn) {
 }
 
 // startRelay returns a client and a server with a relay between them, and a function that waits for the relay's end.
-func startRelay(ctx context.Context, t *testing.T, checkInterval time.Duration) (client, server *net.TCPConn, wait func()) {
+func startRelay(
+	ctx context.Context, t *testing.T, checkInterval time.Duration,
+) (client, server *net.TCPConn, wait func()) {
 	t.Helper()
 	client, clientSide := connectedPair(t)
 	serverSide, server := connectedPair(t)
