@@ -144,13 +144,13 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		if mustRun {
 			d.Replicas = startCount
 			d.Reason = ev.awakeReason(need)
-			d.WhatWouldChangeIt = ev.describeSleep(need, minReplicas, idleTimeout)
 			if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
 				d.Replicas = max(triggerReplicas, minReplicas)
 			}
 			if need.cause == causeDeployed {
 				d.Replicas = max(minReplicas, 1)
 			}
+			d.WhatWouldChangeIt = ev.describeSleep(need, d.Replicas, minReplicas, idleTimeout)
 		}
 		if len(unreadyDeps) > 0 {
 			d.DepsBlockingStart = unreadyDeps
@@ -165,7 +165,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f) != "" {
 		return Decision{
 			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need),
-			WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
+			WhatWouldChangeIt: ev.describeSleep(need, startCount, minReplicas, idleTimeout),
 		}
 	}
 	if isIdle && f.RequestedReplicas > minReplicas {
@@ -214,7 +214,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	default:
 		d := Decision{
 			Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need),
-			WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
+			WhatWouldChangeIt: ev.describeSleep(need, f.RequestedReplicas, minReplicas, idleTimeout),
 		}
 		if need.cause == "" || !f.LastWakeRequestAt.IsZero() {
 			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeRequestAt.Add(WakeTTL))
@@ -278,7 +278,10 @@ func (ev *Evaluator) awakeReason(need wakeNeed) string {
 }
 
 // describeSleep explains when an awake function will scale down.
-func (ev *Evaluator) describeSleep(need wakeNeed, minReplicas int, idleTimeout time.Duration) string {
+func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idleTimeout time.Duration) string {
+	if minReplicas > 0 && replicas <= minReplicas {
+		return fmt.Sprintf("stays at its minimum replica count of %d (SlimFaas/ReplicasMin)", minReplicas)
+	}
 	outcome := "sleeps"
 	if minReplicas > 0 {
 		outcome = fmt.Sprintf("scales down to %d", minReplicas)

@@ -19,6 +19,10 @@ func TestReasonAndNextStep(t *testing.T) {
 			func(f *decide.Function) { f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(time.Second) },
 			"it was active within its idle time", "sleeps at 2026-03-10T12:00:09Z unless it is called",
 		},
+		"at its minimum": {
+			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.Spec.ReplicasMin = 1, 1, 1 },
+			"calls are in progress", "stays at its minimum replica count of 1 (SlimFaas/ReplicasMin)",
+		},
 		"only a stream is open": {
 			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 1, 1, 1 },
 			"an open stream or WebSocket keeps it awake",
