@@ -68,4 +68,13 @@ func testListIsOnFirstScreen(t *testing.T, c *cluster.Cluster, b browser) {
 		page.waitFor(fmt.Sprintf("five functions fit at %d px", screen.width),
 			"scrollY === 0 && document.querySelectorAll('[data-name]')[4].getBoundingClientRect().bottom < innerHeight")
 	}
+	page.waitFor("the warning is among the problems",
+		"document.querySelector('.others').textContent.includes('a configuration warning.')")
+	// A full-page capture briefly shrinks the viewport, which leaves the list far outside of it.
+	page.waitFor("rows outside the viewport stay rendered", `new Promise((resolve) => {
+		const table = document.querySelector('.functions');
+		table.style.marginTop = '5000px';
+		new IntersectionObserver(() => requestAnimationFrame(() => setTimeout(() =>
+			resolve(!table.querySelector('tbody[aria-hidden]'))))).observe(table);
+	})`)
 }

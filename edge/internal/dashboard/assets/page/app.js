@@ -33,7 +33,7 @@ function Totals({ all, now }) {
   return html`
     <dl class="totals">
       <div><dt>Calls/s</dt><dd>${sum("calls")} <${Sparkline} history=${seen.history} now=${now} /></dd></div>
-      <div><dt>Errors/s</dt><dd>${sum("errors")}</dd></div>
+      <div><dt title=${numericColumns.errors[1]}>Errors/s</dt><dd>${sum("errors")}</dd></div>
       <div><dt>In flight</dt><dd>${sum("flight")}</dd></div>
       <div><dt>Queued</dt><dd>${sum("queued")}</dd></div>
     </dl>
@@ -118,7 +118,8 @@ class Page extends Component {
   }
 
   renderOverview(now, range) {
-    const { view, find, sort, f: open, c: call, limit } = this.state;
+    const { view, find, sort, f: open, c: call } = this.state;
+    const limit = isPrinting ? Infinity : this.state.limit;
     const all = [...seen.functions.values()];
     const rows = filterAndSort(seen.functions, { view, find, sort });
     return html`
@@ -163,10 +164,17 @@ class Page extends Component {
 // seen is the state received from the edge, with the recent history of the call rate.
 const seen = { ...emptyState(), history: [], lost: false };
 
+let isPrinting = false; // a printed page lists all functions
+
+function setPrinting(printing) {
+  isPrinting = printing;
+  renderPage();
+}
+
 function renderPage() {
   const { tone, text } = summarizeHealth(seen);
   document.title = tone === "bad" ? `⚠ ${text} SlimFaas` : "SlimFaas";
-  if (!document.hidden) render(html`<${Page} now=${Date.now() + seen.ahead} />`, document.body);
+  if (isPrinting || !document.hidden) render(html`<${Page} now=${Date.now() + seen.ahead} />`, document.body);
 }
 
 function handleMessage(message) {
@@ -238,5 +246,7 @@ function followInSharedWorker() {
 
 document.body.replaceChildren();
 addEventListener("visibilitychange", renderPage);
+addEventListener("beforeprint", () => setPrinting(true));
+addEventListener("afterprint", () => setPrinting(false));
 setTimeout(() => seen.system || renderPage(), 300); // show "Connecting" only if it takes a while
 start();

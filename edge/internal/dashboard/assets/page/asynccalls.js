@@ -6,13 +6,13 @@ import { formatLatency, formatTime, pluralize } from "./format.js";
 import { hashLink } from "./links.js";
 import { Paged } from "./paged.js";
 
-// The lists: title, the state to filter by, and the text if it is empty.
+// The lists: title, the state to filter by, the text if it is empty, and what it contains.
 const lists = {
-  dead: ["Dead letters", "Dead", "No dead letters."],
-  pending: ["Pending", "", "No pending calls."],
-  queued: ["Queued", "Queued", "No queued calls."],
-  running: ["Running", "Running", "No running calls."],
-  delayed: ["Delayed", "Waiting", "No calls are waiting for a retry or a delay."],
+  dead: ["Dead letters", "Dead", "No dead letters.", "Calls that failed permanently and are no longer retried."],
+  pending: ["Pending", "", "No pending calls.", "All unfinished calls: queued, running and delayed."],
+  queued: ["Queued", "Queued", "No queued calls.", "Calls that are due and wait for a free replica."],
+  running: ["Running", "Running", "No running calls.", "Calls that a replica is working on."],
+  delayed: ["Delayed", "Waiting", "No delayed calls.", "Calls that wait for a retry or for a requested delay."],
   attempts: ["Recent attempts"],
 };
 
@@ -80,7 +80,7 @@ export class AsyncCalls extends Component {
 
   render({ f, call, attempts }, { list, confirmation, note }) {
     const chosen = list || (f.Dead ? "dead" : "pending");
-    const [, state, none] = lists[chosen];
+    const [, state, none, about] = lists[chosen];
     const stamp = `${f.Queued} ${f.InFlight} ${f.Dead}`;
     const line = (c) => html`
       <a href=${hashLink({ c: c.Id })}
@@ -96,6 +96,7 @@ export class AsyncCalls extends Component {
             <button aria-pressed=${String(name === chosen)}
               onClick=${() => this.setState({ list: name })}>${title}</button>`)}
         </p>
+        ${about && html`<p class="quiet">${about}</p>`}
         ${chosen === "attempts"
           ? html`<${Attempts} attempts=${attempts} />`
           : html`<${Paged} path=${`async-calls?function=${f.Name}&state=${state}&`}

@@ -25,7 +25,7 @@ const durationChart = (title, prefix, count, noun) => ({
 const charts = {
   Calls: { title: "Calls", format: formatTotal, isSum: true, series: (c) => [["", c.Calls]], note: () => "" },
   Errors: {
-    title: "Errors", format: formatTotal, isSum: true, series: (c) => [["", c.Errors]],
+    title: "Errors", about: "5xx or no response", format: formatTotal, isSum: true, series: (c) => [["", c.Errors]],
     note: (c) => (c.Errors && c.Calls ? `${formatDecimal((100 * c.Errors) / c.Calls)}%` : ""),
   },
   CallMs: durationChart("Latency", "Call", "Calls", "call"),
@@ -73,7 +73,7 @@ export class Charts extends Component {
 
   renderChart(name, { all, width }, selected) {
     const { history, scope } = this.props;
-    const { title, format, series, note, isSum, isLevel } = charts[name];
+    const { title, about, format, series, note, isSum, isLevel } = charts[name];
     const values = all.map(series);
     const top = Math.max(0, ...values.flat().map(([, value]) => value));
     const shown = all[selected] ?? history.Total;
@@ -90,6 +90,7 @@ export class Charts extends Component {
             <span class="value">${label && html`<small class=${label}>${label}</small> `}
               <strong>${format(value)}</strong></span> `)}
           ${series(shown).length === 0 && html`<strong>–</strong>`}
+          ${about && html`<small>${about}</small>`}
         </p>
         <p class="scale">
           ${top > 0 && `max ${format(top)}${isSum ? ` per ${formatDuration(0, width)}` : ""}`}

@@ -60,9 +60,9 @@ export class Controls extends Component {
             <span role="status">Manually scaled to ${pluralize(override.Replicas, "replica")}.</span>
             <span class="quiet">${formatDuration(0, override.ForMs)} left</span>`
           : html`
-            <label>Replicas <input name="replicas" type="number" min="0"
+            <label>Temporarily scale to <input name="replicas" type="number" min="0"
               defaultValue=${Math.max(1, f.Wanted)} /></label>
-            <label>for <select name="time">
+            <label>replicas for <select name="time">
               <option value="600">10m</option><option value="3600">1h</option><option value="28800">8h</option>
             </select></label>`}
         <button onClick=${submit}>${pinned ? "Resume autoscaling" : "Scale"}</button>

@@ -7,6 +7,18 @@ import { isAwake } from "./status.js";
 
 const disconnected = "Disconnected from the edge.";
 
+// summarizeWarnings returns the functions' annotation warnings as a list of at most one issue.
+function summarizeWarnings(all) {
+  const warned = all.filter((f) => f.Warning);
+  if (warned.length === 0) return [];
+  const [{ Name, Warning }] = warned;
+  const subject = warned.length === 1 ? `${Name} has` : `${warned.length} functions have`;
+  return [{
+    Kind: "warning", Tone: "warn", Function: Name, Text: `${subject} a configuration warning.`,
+    Why: `${Name}: ${Warning}`, Do: "",
+  }];
+}
+
 // summarizeHealth returns the page's status line: the most severe health issue as worst, and the rest as others.
 export function summarizeHealth({ live, system, functions, issues, lost }) {
   if (!live && !system) {
@@ -14,7 +26,8 @@ export function summarizeHealth({ live, system, functions, issues, lost }) {
     return lost ? { tone: "bad", text: disconnected, detail } : { tone: "idle", text: "Connecting…", detail: "" };
   }
   if (!live) return { tone: "bad", text: disconnected, detail: "The data below is out of date. Reconnecting…" };
-  const [worst, ...others] = issues;
+  const all = [...functions.values()];
+  const [worst, ...others] = [...issues, ...summarizeWarnings(all)];
   if (worst) return { tone: worst.Tone, text: worst.Text, worst, others };
   if (!system.Asked) return { tone: "idle", text: "Checking the queue…", detail: "" }; // it may report issues
   if (functions.size === 0) {
@@ -22,13 +35,9 @@ export function summarizeHealth({ live, system, functions, issues, lost }) {
       'or set `SlimFaas/Function: "true"` as a Docker label or a Kubernetes annotation.';
     return { tone: "good", text: "No functions yet.", detail };
   }
-  const all = [...functions.values()];
   const awake = all.filter(isAwake).length;
   const detail = `${pluralize(awake, "function")} awake, ${all.length - awake} asleep.`;
-  const warned = all.filter((f) => f.Warning).length;
-  if (warned === 0) return { tone: "good", text: "No problems detected.", detail };
-  const text = `${pluralize(warned, "function has", "functions have")} a configuration warning.`;
-  return { tone: "warn", text, detail };
+  return { tone: "good", text: "No problems detected.", detail };
 }
 
 // renderBackticks renders text between backticks as code.
@@ -57,7 +66,7 @@ export function Header({ tone, text, detail, worst, others = [] }) {
       ${others.length > 0 && html`
         <details class="others">
           <summary>
-            <strong>${pluralize(others.length, "more problem")}</strong>${" "}
+            <strong>${pluralize(others.length, "more problem")}:</strong>${" "}
             <span>${others.map((issue) => issue.Text).join(" ")}</span>
           </summary>
           ${others.map((issue) => html`

@@ -8,7 +8,8 @@ const pollIntervalMs = 10000; // one step of the hourly history
 
 // Savings shows what scaling to zero has saved, with its numbers emphasized.
 function Savings({ Text, Basis }) {
-  const parts = Text.split(/(\d[\d.,]*\s?(?:%|[kKMGT]i?B|cores?))/); // the numbers are at the odd indexes
+  const sentence = Text.replace(/^Asleep /, "Functions were asleep ");
+  const parts = sentence.split(/(\d[\d.,]*\s?(?:%|[kKMGT]i?B|cores?))/); // the numbers are at the odd indexes
   return html`
     <p class="saved">${parts.map((text, i) => (i % 2 ? html`<strong>${text}</strong>` : text))}</p>
     <details class="basis"><summary>How savings are calculated</summary><p>${Basis}</p></details>

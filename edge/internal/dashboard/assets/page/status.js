@@ -16,9 +16,10 @@ export function describeNext(f, now) {
   return f.Takes ? `usually starts in ${formatDuration(0, Math.max(1000, f.Takes))}` : "";
 }
 
-// issueOf returns a function's most severe issue. Functions with the same kind of issue share one entry.
+// issueOf returns a function's most severe issue. Functions with the same problem share one entry.
 export const issueOf = (f, issues) =>
-  issues.find((issue) => issue.Kind === f.Trouble && (issue.Function ?? f.Name) === f.Name);
+  issues.find((issue) => issue.Kind === f.Trouble && issue.Function === f.Name) ??
+  issues.find((issue) => issue.Kind === f.Trouble && !issue.Function);
 
 // alertsOf returns a row's alerts: the most severe issue without the function's name, the dead letters, and the
 // first warning about its annotations. It omits an issue that only repeats the state.

@@ -17,12 +17,13 @@ export const numericColumns = {
   replicas: ["Replicas", "Ready replicas, out of the desired number", (f) => f.Running],
   flight: ["In flight", "Calls in progress or waiting for a replica", (f) => (f.InFlight ?? 0) + (f.Parked ?? 0)],
   calls: ["Calls/s", "Completed calls per second", (f) => f.Calls ?? 0],
-  errors: ["Errors/s", "5xx responses and aborted calls per second", (f) => f.Errors ?? 0],
+  errors: ["Errors/s", "Calls per second that got a 5xx response or no response", (f) => f.Errors ?? 0],
   queued: ["Queued", "Async calls waiting in the queue", (f) => f.Queued ?? 0],
 };
 
 const columnCount = 9;
 export const pageSize = 25; // rows rendered at first, and added each time the end scrolls into view
+const maxEagerRows = 100; // a table up to this length renders all rows, wherever the viewport is
 const renderMargin = "900px"; // how far outside the viewport rows are rendered
 
 // afterPaint calls then once the browser has painted the last render, or after a second in a hidden tab.
@@ -58,6 +59,7 @@ class Row extends Component {
   render({ f, next, oldest, address, detail, issue, ...detailProps }) {
     const alerts = alertsOf(f);
     const reason = [describeReason(f), next].filter(Boolean).join(", ");
+    const statements = [...alerts.map((text) => html`<b>${text}</b>`), reason].filter(Boolean);
     const replicas = f.Running === f.Wanted ? f.Running || "" : `${f.Running}/${f.Wanted}`;
     const cell = (name) => {
       const n = numericColumns[name][2](f);
@@ -71,7 +73,10 @@ class Row extends Component {
         </th>
         <td class="state"><i></i>${stateOf(f)}</td>
         <td class="why" title=${[...alerts, reason].join("\n")}>
-          ${alerts.map((text) => html`<b>${text}</b> `)}${reason}</td>
+          <span class=${needsAttention(f) ? "wrapped" : null}>
+            ${statements.map((statement, i) => [i > 0 && " · ", statement])}
+          </span>
+        </td>
         <td class="figure replicas">${replicas}</td>
         ${cell("flight")}${cell("calls")}${cell("errors")}
         <td class="figure queued">
@@ -106,7 +111,8 @@ function slices(rows, limit, open) {
   return all;
 }
 
-// Slice is a part of the table. Far from the viewport it renders only a placeholder, to keep layout cheap.
+// Slice is a part of the table. Far from the viewport it renders only a placeholder, to keep layout cheap,
+// unless eager is set. A placeholder is replaced a frame late, so it appears blank in print and in page captures.
 class Slice extends Component {
   state = { near: true, height: 0 };
 
@@ -122,8 +128,8 @@ class Slice extends Component {
     this.observer.disconnect();
   }
 
-  render({ rows, row, open }, { near, height }) {
-    if (near || rows.some((f) => f.Name === open)) return html`<tbody>${rows.map(row)}</tbody>`;
+  render({ rows, row, open, eager }, { near, height }) {
+    if (eager || near || rows.some((f) => f.Name === open)) return html`<tbody>${rows.map(row)}</tbody>`;
     return html`
       <tbody aria-hidden="true"><tr style=${{ height: `${height}px` }}><td colspan=${columnCount}></td></tr></tbody>
     `;
@@ -169,6 +175,7 @@ export function Filters({ all, view, find }) {
 
 // Table lists the first limit rows. The function named open is expanded with the component detail.
 export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, hosts, issues }) {
+  const eager = limit === Infinity || Math.min(limit, rows.length) <= maxEagerRows;
   const title = (name, text, about) => {
     const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
     return html`
@@ -198,7 +205,7 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
         </tr>
       </thead>
       ${slices(rows, limit, open).map(([key, part]) => html`
-        <${Slice} key=${key} rows=${part} open=${open} row=${row} />`)}
+        <${Slice} key=${key} rows=${part} open=${open} row=${row} eager=${eager} />`)}
     </table>
     ${rows.length > limit && html`<${LoadMore} left=${rows.length - limit} more=${more} />`}
   `;
