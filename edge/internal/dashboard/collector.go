@@ -208,7 +208,7 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 			draining++
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
 			starting++
-			isCrashing = isCrashing || replica.IsCrashDetail(r.GetDetail())
+			isCrashing = isCrashing || replica.IsCrashDetail(r.GetDetail()) && !replica.IsStartTimeoutDetail(r.GetDetail())
 		}
 	}
 	switch {

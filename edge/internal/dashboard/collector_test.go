@@ -48,6 +48,8 @@ func TestStatesOfFunctions(t *testing.T) {
 		ready    = wire.ReplicaState_REPLICA_STATE_READY
 		draining = wire.ReplicaState_REPLICA_STATE_DRAINING
 	)
+	timedOut := replicasInStates(pending)
+	timedOut[0].Detail = "start timed out: not ready for 2m; crash 1, restarting in 1s"
 	crashing := replicasInStates(pending)
 	crashing[0].Detail = "back-off: CrashLoopBackOff"
 	for name, c := range map[string]struct {
@@ -68,6 +70,8 @@ func TestStatesOfFunctions(t *testing.T) {
 			Wanted: 2, Reason: "called", Replicas: replicasInStates(starting, ready),
 		}, dashboard.Ready, "called"},
 		"draining": {&wire.FunctionRecord{Reason: "idle", Replicas: replicasInStates(draining)}, dashboard.Draining, "idle"},
+		"start timed out": {&wire.FunctionRecord{Wanted: 1, Replicas: timedOut}, dashboard.Starting,
+			timedOut[0].GetDetail()},
 		"crashing": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing,
 			"back-off: CrashLoopBackOff"},
 		"invalid annotations": {&wire.FunctionRecord{

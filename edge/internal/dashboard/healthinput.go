@@ -54,7 +54,7 @@ func functionHealthInput(
 		StartingSince: history.StartingSince, TypicalStartTime: history.TypicalStartDuration, ReadySince: history.ReadySince,
 		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
-		DeadLetters: asyncCalls.deadLetters,
+		DeadLetters: asyncCalls.deadLetters, StartTimedOut: replica.IsStartTimeoutDetail(history.CrashDetail),
 	}
 	if reasons := notReadyReasons(record); len(reasons) > 0 {
 		input.NotReadyReason = reasons[0]

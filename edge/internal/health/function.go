@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -25,6 +26,7 @@ type Function struct {
 	Name             string
 	AnnotationErrors string // empty if the annotations are valid
 	CrashMessage     string // why a replica crashed; empty if none did, or it is ready again
+	StartTimedOut    bool   // CrashMessage describes a replica that was stopped because it never became ready
 	NotReadyReason   string // any other reason why replicas are not ready
 
 	StartingSince    time.Time     // the function should be awake, but no replica is ready
@@ -53,9 +55,18 @@ func (f *Function) logsHint() string {
 	return fmt.Sprintf("Run `slimfaas logs %s` to see the function's output.", f.Name)
 }
 
+// startHint returns the remedy for a function that does not become ready.
+func (f *Function) startHint() string {
+	return fmt.Sprintf("Run `slimfaas explain %[1]s` to see what it is waiting for, "+
+		"and `slimfaas logs %[1]s` to see its output.", f.Name)
+}
+
 func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 	if f.CrashMessage == "" {
 		return Issue{}, false
+	}
+	if f.StartTimedOut {
+		return describeStartTimeout(f), true
 	}
 	issue := Issue{
 		Kind: Crashing, Severity: Critical, Text: f.Name + " is crashing.",
@@ -65,6 +76,20 @@ func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" is crashing."
 	}
 	return issue, true
+}
+
+// describeStartTimeout returns the issue of a function whose replica keeps running without becoming ready. It
+// has the kind Crashing, on which alerts rely, but its text does not claim a crash.
+func describeStartTimeout(f *Function) Issue {
+	cause, _, _ := strings.Cut(f.CrashMessage, "; crash ") // drops the restart counter
+	issue := Issue{
+		Kind: Crashing, Severity: Critical, Text: f.Name + " fails to start.", startTimedOut: true,
+		Reason: formatDetail("Its ", cause), Remedy: f.startHint(),
+	}
+	if !f.ReadySince.IsZero() {
+		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" fails to start."
+	}
+	return issue
 }
 
 func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
@@ -88,18 +113,17 @@ func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
 	}
 	issue := Issue{
 		Kind: SlowStart, Severity: Warning, Text: f.Name + " is not ready.",
-		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(threshold)),
-		Remedy: fmt.Sprintf("Run `slimfaas explain %[1]s` to see what it is waiting for, "+
-			"and `slimfaas logs %[1]s` to see its output.", f.Name),
+		Reason: cmp.Or(formatDetail("Cause: ", f.NotReadyReason),
+			fmt.Sprintf("It has been starting for more than %s.", formatDuration(threshold))),
+		Remedy: f.startHint(),
 	}
 	if f.TypicalStartTime > 0 {
 		issue.Text = f.Name + " is taking longer than usual to start."
 		issue.Reason += fmt.Sprintf(" A cold start usually takes %s.", formatDuration(f.TypicalStartTime))
 	}
 	if !f.PendingSince.IsZero() {
-		issue.Severity, issue.Reason = Critical, "Requests are waiting. "+issue.Reason
+		issue.Severity, issue.Reason = Critical, issue.Reason+" Requests are waiting."
 	}
-	issue.Reason += formatDetail(" Details: ", f.NotReadyReason)
 	return issue, true
 }
 

@@ -62,6 +62,7 @@ type Issue struct {
 	Remedy string `json:"Do"`
 
 	deadLetterCount uint64 // set only for the kind DeadLetters
+	startTimedOut   bool   // set only for the kind Crashing
 }
 
 // Input is the observed state that Find examines. Unknown values are left zero, and the zero Input is

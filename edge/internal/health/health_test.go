@@ -95,7 +95,10 @@ func TestFunctionIssues(t *testing.T) {
 		}, "usually takes 1s."},
 		"slow start with a known reason": {Function{
 			StartingSince: longAgo, NotReadyReason: "no room",
-		}, "Details: no room."},
+		}, "Cause: no room."},
+		"start timeout": {Function{
+			StartingSince: longAgo, CrashMessage: "start timed out: wrong port; crash 2, restarting in 2s", StartTimedOut: true,
+		}, "Its start timed out: wrong port."},
 		"crash with no ready replica": {Function{
 			StartingSince: longAgo, CrashMessage: "status 1",
 		}, "bad: f is crashing."},
@@ -149,6 +152,18 @@ func TestSystemIssues(t *testing.T) {
 		"no run is in progress")
 	wantIssue(t, "new run after a failed one",
 		inputWithLateSchedule(LateSchedule{Job: "j", HasActiveRun: true, LastFailure: "1"}), "warn: A schedule of job j")
+}
+
+func TestSummarizeSeparatesStartTimeoutsFromCrashes(t *testing.T) {
+	t.Parallel()
+	summary := Summarize(Find(Input{Functions: []Function{
+		{Name: "a", CrashMessage: "start timed out", StartTimedOut: true},
+		{Name: "b", CrashMessage: "status 1"},
+		{Name: "c", CrashMessage: "start timed out", StartTimedOut: true},
+	}}, now))
+	if len(summary) != 2 || summary[0].Text != "2 functions fail to start." || summary[1].Text != "b is crashing." {
+		t.Errorf("got %+v", summary)
+	}
 }
 
 func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {

@@ -5,17 +5,23 @@ import (
 	"fmt"
 )
 
-// Summarize merges the issues from Find into one entry per kind, for display. The result is never nil.
+// Summarize merges the issues from Find into one entry per kind, for display. Start timeouts are kept apart
+// from crashes. The result is never nil.
 func Summarize(issues []Issue) []Issue {
-	summary, byKind := []Issue{}, map[Kind][]Issue{}
+	type group struct {
+		kind          Kind
+		startTimedOut bool
+	}
+	summary, groups := []Issue{}, map[group][]Issue{}
 	for _, issue := range issues {
-		if byKind[issue.Kind] == nil {
+		key := group{issue.Kind, issue.startTimedOut}
+		if groups[key] == nil {
 			summary = append(summary, issue)
 		}
-		byKind[issue.Kind] = append(byKind[issue.Kind], issue)
+		groups[key] = append(groups[key], issue)
 	}
 	for i, issue := range summary {
-		if sameKind := byKind[issue.Kind]; len(sameKind) > 1 {
+		if sameKind := groups[group{issue.Kind, issue.startTimedOut}]; len(sameKind) > 1 {
 			summary[i] = mergeIssues(sameKind)
 		}
 	}
@@ -44,12 +50,15 @@ func mergeIssues(sameKind []Issue) Issue {
 	mostSevere := sameKind[0]
 	issue := Issue{Kind: mostSevere.Kind, Severity: mostSevere.Severity, Remedy: mostSevere.Remedy}
 	issue.Reason = fmt.Sprintf("Affected: %s. %s %s", joinNames(names), mostSevere.Text, mostSevere.Reason)
-	if issue.Kind == DeadLetters {
+	switch {
+	case issue.Kind == DeadLetters:
 		issue.Text = fmt.Sprintf("%d async calls to %d functions failed permanently.", deadLetterCount, len(sameKind))
 		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
 		issue.Remedy = "Find the causes with `slimfaas dead-letters ls` and `slimfaas logs NAME`. " +
 			"After fixing them, retry the calls with `slimfaas dead-letters redrive NAME`."
-	} else {
+	case mostSevere.startTimedOut:
+		issue.Text = fmt.Sprintf("%d functions fail to start.", len(sameKind))
+	default:
 		issue.Text = fmt.Sprintf(mergedTextFormats[issue.Kind], len(sameKind))
 	}
 	return issue

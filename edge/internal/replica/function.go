@@ -162,6 +162,12 @@ func IsCrashDetail(detail string) bool {
 	return strings.Contains(strings.ToLower(detail), "crash")
 }
 
+// IsStartTimeoutDetail reports whether a replica's status detail says that bin/local stopped it because it never
+// became ready. Such a detail also counts as a crash, because the replica is restarted with the same backoff.
+func IsStartTimeoutDetail(detail string) bool {
+	return strings.HasPrefix(detail, "start timed out")
+}
+
 // Diagnosis returns a sentence, with a leading space, on what is known to keep the function's replicas from
 // running, or "" if nothing is. It must not be shown to external callers.
 func (f *Function) Diagnosis() string {

@@ -155,7 +155,8 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
 }
 
-// timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
+// timeoutReason explains why SlimFaas stopped a process that was not ready for too long. The edge recognizes
+// the prefix "start timed out".
 func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
 	reason := fmt.Sprintf("start timed out: not ready for %v", typed.FormatDuration(timeout))
 	if wasReady {
