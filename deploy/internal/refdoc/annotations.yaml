@@ -164,7 +164,7 @@ sections:
           - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
           - {name: "Default{Async,Publish}.HttpTimeout", type: duration, default: "120", description: "The timeout of one attempt. For an async call, this includes the wait for a callback."}
           - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
-          - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: The statuses that are retried. An attempt without a response is always retried.}
+          - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: "The statuses that are retried. An attempt without a response is always retried. For an async call, 503 means that the function is [busy](../guides/async-calls.md#busy-functions) and uses up no attempt at first, unless the annotation contains `TimeoutRetries` or lists 503 in this field."}
           - {name: "Default{Async,Publish}.HttpStatusSuccess", type: array of statuses, description: "Statuses that count as success in addition to 2xx and 304, such as `[302, 303]`."}
           - {name: DefaultAsync.WaitForCallback, type: boolean, default: "true", description: "If the function responds with 202, waits for it to report the result in a callback. With `false`, 202 completes the call."}
           - {name: DefaultAsync.DeadLetterQueue, type: object, description: "Accepted but ignored. Dead letters are always kept, within the limits of the queue's [settings](../configuration.md#queue)."}
@@ -237,7 +237,8 @@ sections:
             unset: "0 up; 60 down with only targets, 300 with triggers"
             description: >-
               Scaling up uses the lowest replica count that was computed in this window, and scaling down the highest. With
-              triggers, a `ScaleDown` object that omits this field has no window.
+              triggers, the default of 300 applies only if there is no `ScaleDown` object. If you write one, for example to
+              add a policy, set this field too, or the window is 0.
           - {name: "Behavior.Scale{Up,Down}.Policies[].Type", values: [Percent, Pods], default: Percent, description: "The unit of `Value`. Targets have no policies by default. Triggers allow 100 % or 4 pods up, and 100 % down, per 15 seconds."}
           - {name: "Behavior.Scale{Up,Down}.Policies[].Value", type: integer, default: "100", description: The largest change within the period.}
           - {name: "Behavior.Scale{Up,Down}.Policies[].PeriodSeconds", type: duration, default: "15", description: The period.}
