@@ -45,14 +45,16 @@ func TestBenchEdgeTCPBulk(t *testing.T) {
 	b := edgeBench{
 		order: []string{slimFaasContender, haproxy, haproxySplice},
 		startFuncs: map[string]func(*testing.T, string) *proxyTarget{
-			slimFaasContender: startTCPEdge,
-			haproxy:           func(t *testing.T, backend string) *proxyTarget { return startTCPHAProxy(t, backend, "") },
+			slimFaasContender: func(t *testing.T, _ string) *proxyTarget {
+				return startTCPEdge(t, fmt.Sprintf(`[%q, "127.0.0.1:{port}"]`, filepath.Join(programDir, "backend")))
+			},
+			haproxy: func(t *testing.T, backend string) *proxyTarget { return startTCPHAProxy(t, backend, "") },
 			haproxySplice: func(t *testing.T, backend string) *proxyTarget {
 				return startTCPHAProxy(t, backend, "option splice-request\n  option splice-response")
 			},
 		},
 	}
-	if !b.runCases(t, edgeCases[2], edgeCases[4]) {
+	if !b.runCases(t, edgeCases[2], edgeCases[4]) || t.Failed() {
 		return
 	}
 	for _, peer := range b.order[1:] {
@@ -70,7 +72,7 @@ func TestBenchEdgeTCPRedis(t *testing.T) {
 			backend := startRedis(t)
 			order := []string{slimFaasContender, haproxy}
 			targets := map[string]*proxyTarget{
-				slimFaasContender: startTCPEdge(t, backend), haproxy: startTCPHAProxy(t, backend, ""),
+				slimFaasContender: startTCPEdge(t, redisCommand(t)), haproxy: startTCPHAProxy(t, backend, ""),
 			}
 			parts := map[string]samples{}
 			for range slicesPerInterval {
@@ -94,7 +96,7 @@ func TestBenchEdgeTCPRedis(t *testing.T) {
 func TestBenchEdgeTCPIdleMemory(t *testing.T) {
 	skipWithout(t, "redis-server")
 	const connections = 4000
-	target := startTCPEdge(t, startRedis(t))
+	target := startTCPEdge(t, redisCommand(t))
 	request := fmt.Sprintf("SET k %s\r\n", strings.Repeat("x", 16<<10))
 	before := harness.ResidentMiB(t, target.pids[0])
 	for range connections {
@@ -109,8 +111,7 @@ func TestBenchEdgeTCPIdleMemory(t *testing.T) {
 // its start to its first reply.
 func TestBenchEdgeTCPColdConnection(t *testing.T) {
 	skipWithout(t, "redis-server")
-	c, address := startTCPFunction(t, fmt.Sprintf(
-		`command: [redis-server, --port, "{port}", --bind, 127.0.0.1, --save, "", --dir, %q]`, t.TempDir()), 1)
+	c, address := startTCPFunction(t, redisCommand(t), 1)
 	var throughEdge, alone []float64
 	for range 3 * *rounds {
 		c.Eventually(time.Minute, "it sleeps", harness.AsleepCondition(c, "bench"))
@@ -141,24 +142,30 @@ func skipWithout(t *testing.T, programs ...string) {
 }
 
 // startTCPFunction starts a local stack with one function behind a TCP port, and returns that port's address.
-func startTCPFunction(t *testing.T, launchYAML string, idleSeconds int) (*cluster.Cluster, string) {
+func startTCPFunction(t *testing.T, commandYAML string, idleSeconds int) (*cluster.Cluster, string) {
 	t.Helper()
 	port := strconv.Itoa(cluster.ReservePortRange(t, 1))
 	c := cluster.Start(t, cluster.Options{
 		Env: []string{"LOG_LEVEL=warn", "EDGE_PROFILE=true", "EDGE_LISTEN_PORTS=" + port},
 		Functions: fmt.Sprintf(`  bench:
-    %s
+    command: %s
     health: {tcp: true}
     annotations: {SlimFaas/Function: "true", SlimFaas/Listen: %s/tcp, SlimFaas/TimeoutSecondBeforeSetReplicasMin: "%d"}
-`, launchYAML, port, idleSeconds),
+`, commandYAML, port, idleSeconds),
 	})
 	_ = dialWhenListening(t, "127.0.0.1:"+port).Close()
 	return c, "127.0.0.1:" + port
 }
 
-func startTCPEdge(t *testing.T, backend string) *proxyTarget {
+func redisCommand(t *testing.T) string {
+	return fmt.Sprintf(`[redis-server, --port, "{port}", --bind, 127.0.0.1, --save, "", --dir, %q]`, t.TempDir())
+}
+
+// startTCPEdge starts a function and wakes it. A TCP port leads only to a process that the stack has started, so the
+// edge gets its own instance of the server.
+func startTCPEdge(t *testing.T, commandYAML string) *proxyTarget {
 	t.Helper()
-	c, address := startTCPFunction(t, "debugUrl: http://"+backend, 3600)
+	c, address := startTCPFunction(t, commandYAML, 3600)
 	harness.WaitForReadyReplicas(c, "bench", 1)
 	return &proxyTarget{
 		addr: address, pathPrefix: "/", pids: []int{c.PID("edge-0")},

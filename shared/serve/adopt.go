@@ -11,7 +11,7 @@ import (
 // AcceptUntilDone passes each connection of l to handle, on the calling goroutine. When ctx is done, it accepts the
 // connections in the backlog, closes l and returns nil. Like a Server, it waits while file descriptors are exhausted.
 func AcceptUntilDone(ctx context.Context, l *net.TCPListener, handle func(*net.TCPConn)) error {
-	defer l.Close()
+	defer func() { _ = l.Close() }()
 	listener := &drainingListener{TCPListener: l}
 	defer context.AfterFunc(ctx, listener.startDrain)()
 	for {

@@ -185,7 +185,7 @@ func (s *Server) Addr() net.Addr {
 // balancers), and for closing hijacked connections.
 func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	defer s.abortRequests()
-	defer s.adopted.Close()
+	defer func() { _ = s.adopted.Close() }()
 	if s.listener == nil {
 		return fmt.Errorf("serving %s: not listening", s.options.Name)
 	}

@@ -25,7 +25,7 @@ var errNotAdmitted = errors.New("is not an internal caller; to admit it, add its
 
 // serveTCP admits and forwards a connection to a TCP port.
 func (m *Manager) serveTCP(c *net.TCPConn, g *grant) {
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	addr := peerAddr(c)
 	var err error
 	switch {

@@ -11,8 +11,8 @@ import (
 )
 
 // ServeTCP connects a caller's raw TCP connection to a replica, and relays bytes until both sides have finished or
-// ctx is done. Of c, it uses the port, the leases and the timeouts for failover and idle streams. An error means that no
-// replica accepted the connection. The caller of ServeTCP closes callerConn.
+// ctx is done. Of c, it uses the port, the leases and the timeouts for failover and idle streams. An error means that
+// no replica accepted the connection. The caller of ServeTCP closes callerConn.
 func (f *Forwarder) ServeTCP(ctx context.Context, callerConn *net.TCPConn, c *Call) error {
 	x := &exchange{Call: *c, lease: c.InitialLease, reusePolicy: upstream.ReuseNever}
 	defer func() { x.lease.End() }()
@@ -20,7 +20,7 @@ func (f *Forwarder) ServeTCP(ctx context.Context, callerConn *net.TCPConn, c *Ca
 	if err != nil {
 		return err
 	}
-	defer replicaConn.Close()
+	defer func() { _ = replicaConn.Close() }()
 	if c.Port.ProxyProtocol {
 		source, destination := callerConn.RemoteAddr().(*net.TCPAddr), callerConn.LocalAddr().(*net.TCPAddr)
 		if _, err := replicaConn.Write(tcprelay.ProxyHeader(source.AddrPort(), destination.AddrPort())); err != nil {
