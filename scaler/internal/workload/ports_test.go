@@ -49,8 +49,9 @@ func TestPortRefusals(t *testing.T) {
 			[]int{21000}, "Service s:81 is not served: another Service"},
 		{workload{Annotations: annotations{listen: "80"}, Kind: wire.KindWorker}, nil, "workers"},
 		{workload{Annotations: annotations{listen: "80"}, SharesHostAddress: true}, nil, "share their host's address"},
-		{workload{ServicePorts: services(service(21000, 22, true)), Replicas: []orchestrator.Replica{{HasSharedAddress: true}}},
-			nil, "share their host's address"},
+		{workload{
+			ServicePorts: services(service(21000, 22, true)), Replicas: []orchestrator.Replica{{HasSharedAddress: true}},
+		}, nil, "share their host's address"},
 		{workload{Annotations: withKey, ServicePorts: services(service(21000, 80, true), service(21001, 22, true))},
 			[]int{21001}, "Service s:80 is not served: TCP to the function's HTTP port would bypass SlimFaas/RequireKey"},
 		{workload{Annotations: withKey, ServicePorts: services(service(21000, 90, true), service(21001, 90, false))},
