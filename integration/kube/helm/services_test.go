@@ -10,7 +10,8 @@ func TestOnlyOptedInNamespacesLetTheScalerWriteSlices(t *testing.T) {
 	name := "slimfaas-services." + namespace
 	expectFields(t, got, scalerKey, "{name: SCALER_SERVICE_PORTS, value: 21000-21999}")
 	expectFields(t, got, "NetworkPolicy slimfaas-edge", "ports: [{port: 21000, endPort: 21999}]")
-	expectFields(t, got, "ClusterRole slimfaas-scaler."+namespace, "{resources: [endpointslices], verbs: [get, list, watch]}")
+	expectFields(t, got, "ClusterRole slimfaas-scaler."+namespace,
+		"{resources: [endpointslices], verbs: [get, list, watch]}")
 	expectFields(t, got, "RoleBinding "+name+" in shop", "{kind: Role, name: "+name+"}",
 		"{name: slimfaas-scaler, namespace: "+namespace+"}")
 	for key, object := range got {

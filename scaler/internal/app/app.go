@@ -103,7 +103,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
 		Options: options, leaderLockMayBeFree: notify.NewSignal(), pausesChanged: notify.NewSignal(),
 		edgePortsChanged: notify.NewSignal(),
-		explainRequests:  make(chan explainRequest, explainWorkerCount), querySlots: make(chan struct{}, maxConcurrentQueries),
+		explainRequests:  make(chan explainRequest, explainWorkerCount),
+		querySlots:       make(chan struct{}, maxConcurrentQueries),
 	}
 	tlsConf, err := a.loadTLS()
 	if err != nil {

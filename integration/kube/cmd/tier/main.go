@@ -61,9 +61,12 @@ func incrementCounter() (string, error) {
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	fmt.Fprint(conn, "INCR visits\r\n")
 	reply, err := bufio.NewReader(conn).ReadString('\n')
+	if err != nil {
+		return "", fmt.Errorf("INCR: %w", err)
+	}
 	count, isInteger := strings.CutPrefix(strings.TrimSpace(reply), ":")
-	if err != nil || !isInteger {
-		return "", fmt.Errorf("INCR: reply %q, error %v", reply, err)
+	if !isInteger {
+		return "", fmt.Errorf("INCR: reply %q", reply)
 	}
 	return count, nil
 }
