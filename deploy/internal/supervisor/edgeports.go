@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
@@ -163,12 +164,7 @@ func (s *stack) awaitEdgePorts(
 			if reserved.unavailable[p.Port] {
 				continue
 			}
-			isOpen := s.isHeldByEdge(p.Port)
-			// The edge cannot open a port that another process has taken, usually the application itself.
-			for !isOpen && ports.DescribeListener(p.Port) == "" && notify.Sleep(ctx, pollInterval/5) {
-				isOpen = s.isHeldByEdge(p.Port)
-			}
-			if !isOpen && !s.isHeldByEdge(p.Port) {
+			if !s.awaitEdgePort(ctx, p.Port) {
 				notes = append(notes, fmt.Sprintf("warning: port %d is not open for %s; `slimfaas explain %s` says why",
 					p.Port, f.Name, f.Name))
 				continue
@@ -177,6 +173,24 @@ func (s *stack) awaitEdgePorts(
 		}
 	}
 	return urls, notes
+}
+
+// awaitEdgePort waits until something listens on port, and reports whether that is the edge. It may also be an
+// application that ignores $PORT. On a machine whose sockets cannot be listed, the port is assumed to open.
+func (s *stack) awaitEdgePort(ctx context.Context, port int) bool {
+	const interval = 5 * time.Millisecond
+	for {
+		sockets, err := ports.ListListenersCached(interval / 2)
+		if err != nil {
+			return true
+		}
+		if slices.ContainsFunc(sockets, func(socket ports.Socket) bool { return socket.Port == port }) {
+			return s.isHeldByEdge(port)
+		}
+		if !notify.Sleep(ctx, interval) {
+			return false
+		}
+	}
 }
 
 // portURL returns the URL of a function's port. The edge opens it on the host of its public address, without TLS.
