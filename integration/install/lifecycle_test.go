@@ -130,7 +130,7 @@ jobs:
 	up.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
 	runID, _, _ := strings.Cut(up.runCLI("run", "report"), "\n")
 	up.awaitEvent("stubborn.sh started", 3)
-	edgeURL := up.awaitOutput(`(http://\S+)/function/shop/`)[1]
+	edgeURL := strings.Replace(up.URL, "shop.localhost", "127.0.0.1", 1)
 	cancelRequest, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, edgeURL+"/job/report/"+runID, nil)
 	response, err := Client.Do(cancelRequest)
 	if err != nil || response.StatusCode >= 300 {

@@ -4,24 +4,13 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// waitForOutput waits until `up` has printed a match of pattern, and returns the submatches.
-func (u *Up) waitForOutput(pattern string) (match []string) {
-	u.t.Helper()
-	re := regexp.MustCompile(pattern)
-	if !waitUntil(waitTimeout, func() bool { match = re.FindStringSubmatch(u.Output()); return match != nil }) {
-		u.t.Fatalf("`slimfaas up` did not print %q:\n%s", pattern, u.Output())
-	}
-	return match
-}
-
 // portURL returns the URL of the first function's HTTP port.
-func (u *Up) portURL() string { return u.waitForOutput(`also at (http://127\.0\.0\.1:[0-9]+)\n`)[1] }
+func (u *Up) portURL() string { return u.awaitOutput(`also at (http://127\.0\.0\.1:[0-9]+)\n`)[1] }
 
 func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
 	t.Parallel()
@@ -98,5 +87,5 @@ func TestPortFlag(t *testing.T) {
 	port = unusedPort(t)
 	machine.Flags[1] = strconv.Itoa(port)
 	machine.Up(t, writeApp(t, "fixed", nil), "node", "-e", fmt.Sprintf(server, machine.Flags[1])).
-		waitForOutput(fmt.Sprintf("cannot both listen on port %d: make the application listen on", port))
+		awaitOutput(fmt.Sprintf("cannot both listen on port %d: make the application listen on", port))
 }

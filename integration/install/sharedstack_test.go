@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -121,11 +120,7 @@ func TestEachDirectoryUsesItsOwnEnvironment(t *testing.T) {
 	second.Get("/", "site two")
 
 	// The second address that `up` prints is for programs that do not know *.localhost.
-	pathURLPattern := regexp.MustCompile(`http://\S+/function/second`)
-	if !waitUntil(waitTimeout, func() bool { return pathURLPattern.MatchString(second.Output()) }) {
-		t.Fatalf("there is no address below /function/:\n%s", second.Output())
-	}
-	second.URL = pathURLPattern.FindString(second.Output())
+	second.URL = second.portURL()
 	second.Get("/", "site two")
 	stopUpInSharedStack(t, second, syscall.SIGINT)
 }

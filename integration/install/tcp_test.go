@@ -88,11 +88,11 @@ func TestPsqlWakesPostgreSQL(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	up.waitForOutput("is down: killed")
+	up.awaitOutput("is down: killed")
 	if got := psql("select count(*) from n"); got != strconv.Itoa(rows) {
 		t.Errorf("after the recovery there are %s rows, want %d", got, rows)
 	}
-	up.waitForOutput("automatic recovery in progress")
+	up.awaitOutput("automatic recovery in progress")
 }
 
 // startWithPipes starts a command that runs until the test ends.
