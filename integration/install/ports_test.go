@@ -20,8 +20,6 @@ func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
 	up := machine.Up(t, dir)
 	up.URL = up.portURL()
 	up.Get("/", "at the root")
-	up.Sleep()
-	up.Get("/", "at the root")
 	for host, wantStatus := range map[string]int{
 		"localhost": http.StatusOK, "stable-port.localhost": http.StatusOK, "other.example": http.StatusForbidden,
 	} {
@@ -64,6 +62,8 @@ func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
 	}
 	restart(func() {})   // in the stack that the other project keeps running
 	restart(other.CtrlC) // in a new stack
+	up.Sleep()
+	up.Get("/", "at the root")
 }
 
 func TestPortFlag(t *testing.T) {

@@ -23,13 +23,14 @@ func TestEdgePortsThatCannotWorkOnOneMachine(t *testing.T) {
 	}
 }
 
-func TestFunctionWithOnlyTCPPortsGetsNoHostName(t *testing.T) {
+func TestFunctionWithOnlyTCPPortsGetsNoHostNameOrShutdownHook(t *testing.T) {
 	t.Parallel()
-	m, err := ReadText("/m.yaml", []byte("functions: {db: {command: x, annotations: {SlimFaas/Listen: 5432/tcp}}}"), nil)
+	m, err := ReadText("/m.yaml", []byte(
+		"functions: {db: {command: x, shutdown: {timeoutSeconds: 9}, annotations: {SlimFaas/Listen: 5432/tcp}}}"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spec := m.Functions[0].WithHost().Spec; !spec.TCPOnly || len(spec.Hosts) > 0 {
-		t.Errorf("got %+v", spec)
+	if f := m.Functions[0].WithHost(); !f.Spec.TCPOnly || len(f.Spec.Hosts) > 0 || f.Shutdown.Path != "" {
+		t.Errorf("got %+v", f)
 	}
 }

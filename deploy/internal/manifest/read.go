@@ -250,6 +250,9 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	}
 	spec, problems := function.Parse(f.key, out.Annotations)
 	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
+	if spec.TCPOnly && shutdownNode.get("path") == nil {
+		out.Shutdown.Path = "" // the server does not speak HTTP
+	}
 	out.HealthCommand = b.readHealthCommand(n, keyPath+".health")
 	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
 	for _, p := range problems {
