@@ -90,6 +90,10 @@ var functionURLPattern = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-
 // tcpURLPattern matches the line for a function that has only TCP ports, and captures its name and first URL.
 var tcpURLPattern = regexp.MustCompile(`^(\S+) starts with .*: (tcp://\S+)`)
 
+// startMu makes parallel tests start their stacks in turn, because stacks that start at the same moment may choose
+// the same entry port.
+var startMu sync.Mutex
+
 // Up runs `slimfaas up` in dir and waits until it prints the application's URL. The test's cleanup calls
 // CtrlC.
 func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
@@ -97,6 +101,8 @@ func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
 	if m.Command == nil {
 		m.Command = localCommands(t)
 	}
+	startMu.Lock()
+	defer startMu.Unlock()
 	argv := append([]string{"slimfaas", "up"}, m.Flags...)
 	if len(command) > 0 {
 		argv = append(append(argv, "--"), command...)
