@@ -12,6 +12,7 @@ require (
 	github.com/slimfaas/slimfaas/scaler v0.0.0-20261226180310-f5f44d571152
 	github.com/slimfaas/slimfaas/shared v0.0.0-20261226180310-f5f44d571152
 	github.com/spf13/cobra v1.10.2
+	github.com/spf13/pflag v1.0.10
 	golang.org/x/sync v0.24.0
 	golang.org/x/text v0.43.0
 )
@@ -79,7 +80,6 @@ require (
 	github.com/prometheus/prometheus v0.313.5 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
-	github.com/spf13/pflag v1.0.10 // indirect
 	github.com/x448/float16 v0.8.4 // indirect
 	go.etcd.io/bbolt v1.4.3 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
