@@ -21,7 +21,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 )
@@ -163,7 +162,7 @@ func logFileReaders(ctx context.Context, out io.Writer, files []string, options 
 			return out.Write(text)
 		})
 		readers = append(readers, func() error {
-			if err := process.CopyLogFile(ctx, write, file, options, nil); err != nil && ctx.Err() == nil {
+			if err := copyLogFile(ctx, write, file, options); err != nil && ctx.Err() == nil {
 				return fmt.Errorf("%s: %w", file, err)
 			}
 			return nil
