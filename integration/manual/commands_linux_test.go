@@ -83,7 +83,7 @@ func startShell(t *testing.T) *shell {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), pageTimeout)
-	process := exec.CommandContext(ctx, os.Args[0]) //nolint:gosec // this test binary
+	process := exec.CommandContext(ctx, os.Args[0])
 	process.Env = append(os.Environ(), homeVariable+"="+homes)
 	process.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWNS}
 	if os.Getuid() != 0 {

@@ -17,8 +17,10 @@ import (
 )
 
 const (
-	// DefaultTailLines is the default number of lines, and MaxTailLines the maximum.
-	DefaultTailLines, MaxTailLines = 100, 10_000
+	// DefaultTailLines is the number of lines that are returned by default.
+	DefaultTailLines = 100
+	// MaxTailLines is the largest number of lines that can be requested.
+	MaxTailLines = 10_000
 	// TimestampLayout is the format of a line's timestamp, as in Docker and Kubernetes.
 	TimestampLayout = "2006-01-02T15:04:05.000000000Z07:00"
 	// HeaderTimesApplied is the HTTP response header that confirms Since and Timestamps, with the value "true".

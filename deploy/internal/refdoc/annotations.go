@@ -54,7 +54,7 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	}
 	spec, problems := function.Parse("shop", annotations)
 	if warnings := function.Warnings("shop", annotations); len(problems)+len(warnings) > 0 {
-		return nil, fmt.Errorf("%s: %s is invalid: %v %v", name, value, problems, warnings)
+		return nil, fmt.Errorf("%s: %s is invalid: %v %v", name, value, []function.Problem(problems), warnings)
 	}
 	for _, retries := range []*function.RetryConfiguration{
 		&spec.Configuration.DefaultAsync, &spec.Configuration.DefaultPublish,

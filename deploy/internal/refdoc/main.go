@@ -25,7 +25,7 @@ func run(root string) error {
 		return err
 	}
 	for name, content := range files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(root, name), []byte(content), 0o644)) //nolint:gosec // public
+		err = errors.Join(err, os.WriteFile(filepath.Join(root, name), []byte(content), 0o644))
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func checkDashboard(t *testing.T, container, name string) {
 	otherContainerCmd := exec.CommandContext(t.Context(), "docker", "run", "--rm", "--network", network, demoImage,
 		"health", internalURL(t, container)+"/cluster")
 	// Check the output rather than the exit code, which Podman loses when it removes the container.
-	if out, err := otherContainerCmd.CombinedOutput(); !strings.Contains(string(out), "answers 404") {
+	if out, err := otherContainerCmd.CombinedOutput(); !strings.Contains(string(out), "responded with 404") {
 		t.Errorf("another container was not refused the operator API: %v %s", err, out)
 	}
 	// savings.Total covers the function, and savings.Own is what SlimFaas itself uses.

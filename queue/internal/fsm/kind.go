@@ -13,8 +13,8 @@ const MaxKind = 63
 // itself holds the queued async calls, hosts the kinds, so all share one Raft log. Each kind has its own
 // package, which defines its commands, their effect on its state, its records (stored key-value pairs) and
 // its cleanup rules. The Machine writes the records, includes them in the state hash by which nodes compare
-// their states, and loads them after a restart, a snapshot or a restored backup. docs/development/extending.md shows how
-// to add a kind.
+// their states, and loads them after a restart, a snapshot or a restored backup. docs/development/extending.md shows
+// how to add a kind.
 type Kind struct {
 	// Number identifies the kind in the Raft log and in the store. It ranges from 1 to MaxKind, and must
 	// never be changed or reused.
