@@ -177,7 +177,8 @@ func (a annotationSet) readHosts() (hosts []string, paths []HostPath) {
 		entry, ok := parseHostPath(item)
 		host := entry.Host
 		if !ok {
-			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com, optionally with a literal path")
+			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com, optionally with a literal path "+
+				"and then without a scheme or port")
 			continue
 		}
 		if IsReservedHost(host) {

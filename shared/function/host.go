@@ -39,18 +39,15 @@ func (h HostPath) String() string {
 	return h.Host + "/" + h.Path
 }
 
-// parseHostPath parses an entry of SlimFaas/Host. The path is empty if the entry claims the whole host.
+// parseHostPath parses an entry of SlimFaas/Host. The path is empty if the entry claims the whole host. A path is
+// valid only after a bare host name, so that a pasted URL with a scheme or a port claims nothing.
 func parseHostPath(item string) (HostPath, bool) {
-	item = typed.Unquote(item)
-	hostStart := 0
-	if i := strings.Index(item, "://"); i >= 0 {
-		hostStart = i + len("://")
+	if host, ok := typed.Host(item); ok {
+		return HostPath{Host: host}, true
 	}
-	hostText, path, _ := strings.Cut(item[hostStart:], "/")
-	host, ok := typed.Host(item[:hostStart] + hostText)
-	if path == "" {
-		return HostPath{Host: host}, ok
-	}
+	hostText, path, _ := strings.Cut(typed.Unquote(item), "/")
+	host, ok := typed.Host(hostText)
+	ok = ok && !strings.Contains(hostText, ":")
 	// A path that is a pattern, or that servers read in different ways, must not claim more than it seems to.
 	path = strings.TrimSuffix(path, "/")
 	for segment := range strings.SplitSeq(path, "/") {

@@ -82,15 +82,18 @@ func (s *Specification) TCPOptionsFor(port int) TCPOptions {
 // readPorts reads SlimFaas/Listen and the SlimFaas/Tcp* annotations into spec, whose host names and
 // subscriptions have been read already.
 func (a annotationSet) readPorts(spec *Specification) {
-	spec.Listen = a.readListen()
+	items := a.stringList(AnnotationListen)
+	spec.Listen = a.readListen(items)
 	a.readTCPAllowFrom(spec)
-	for _, port := range a.readTCPSwitch(AnnotationTCPWakeOnData, spec) {
+	for _, port := range a.readTCPSwitch(AnnotationTCPWakeOnData, spec, false) {
 		spec.editTCPOptions(port).WakeOnData = true
 	}
-	for _, port := range a.readTCPSwitch(AnnotationTCPProxyProtocol, spec) {
+	// Without the edge's header, a server that expects one would believe a header from the client.
+	for _, port := range a.readTCPSwitch(AnnotationTCPProxyProtocol, spec, true) {
 		spec.editTCPOptions(port).ProxyProtocol = true
 	}
-	spec.TCPOnly = len(spec.Listen) > 0 && !spec.hasOwnHTTPAddress()
+	// An invalid item counts as a TCP port, so that a typo does not give a database HTTP routes.
+	spec.TCPOnly = len(items) > 0 && !spec.hasOwnHTTPAddress()
 	if spec.TCPOnly && len(spec.SubscribeEvents) > 0 {
 		spec.SubscribeEvents = nil
 		a.diag.addWarning("%s is ignored: events are HTTP requests, and %s has only TCP ports; add an HTTP port to it",
@@ -104,9 +107,9 @@ func (s *Specification) hasOwnHTTPAddress() bool {
 		slices.ContainsFunc(s.Listen, func(p ListenPort) bool { return !p.TCP })
 }
 
-func (a annotationSet) readListen() []ListenPort {
+func (a annotationSet) readListen(items []string) []ListenPort {
 	var ports []ListenPort
-	for _, item := range a.stringList(AnnotationListen) {
+	for _, item := range items {
 		port, expected := parseListenPort(item)
 		switch {
 		case expected != "":
@@ -152,9 +155,12 @@ func parsePortNumber(text string) (int, bool) {
 	return int(port), err == nil && port > 0
 }
 
-// readTCPAllowFrom reads SlimFaas/TcpAllowFrom, whose items are [PORT=]SOURCE. An invalid item admits nobody.
+// readTCPAllowFrom reads SlimFaas/TcpAllowFrom, whose items are [PORT=]SOURCE. If any item is invalid, the
+// annotation admits nobody: "2222,all" for "2222=all" must not open the other ports. It is read before the other
+// TCP options.
 func (a annotationSet) readTCPAllowFrom(spec *Specification) {
 	const key = AnnotationTCPAllowFrom
+	isValid := true
 	for _, item := range a.stringList(key) {
 		port, source := 0, item
 		if portText, rest, hasPort := strings.Cut(item, "="); hasPort {
@@ -162,6 +168,7 @@ func (a annotationSet) readTCPAllowFrom(spec *Specification) {
 			port, ok = spec.findTCPPort(portText)
 			if !ok {
 				a.diag.addProblem(key, item, "a TCP port of %s before the =, as in 2222=10.0.0.0/8", AnnotationListen)
+				isValid = false
 				continue
 			}
 			source = rest
@@ -169,10 +176,14 @@ func (a annotationSet) readTCPAllowFrom(spec *Specification) {
 		networks, expected := parseSource(strings.TrimSpace(source))
 		if expected != "" {
 			a.diag.addProblem(key, item, "%s", expected)
+			isValid = false
 			continue
 		}
 		options := spec.editTCPOptions(port)
 		options.HasAllowFrom, options.AllowFrom = true, append(options.AllowFrom, networks...)
+	}
+	if !isValid {
+		spec.TCPOptions = nil
 	}
 }
 
@@ -204,8 +215,8 @@ func parseSource(text string) (networks []netip.Prefix, expected string) {
 }
 
 // readTCPSwitch reads an annotation that is true, false or a list of TCP ports of SlimFaas/Listen. It returns
-// the ports, with 0 standing for all of them.
-func (a annotationSet) readTCPSwitch(key string, spec *Specification) []int {
+// the ports, with 0 standing for all of them. With enableIfInvalid, an invalid item selects all ports.
+func (a annotationSet) readTCPSwitch(key string, spec *Specification, enableIfInvalid bool) []int {
 	var ports []int
 	items := a.stringList(key)
 	for _, item := range items {
@@ -216,6 +227,9 @@ func (a annotationSet) readTCPSwitch(key string, spec *Specification) []int {
 			ports = append(ports, port)
 		case !isBool || len(items) > 1:
 			a.diag.addProblem(key, item, "true, false or a list of TCP ports of %s", AnnotationListen)
+			if enableIfInvalid {
+				ports = append(ports, 0)
+			}
 		case enabled:
 			ports = append(ports, 0)
 		}

@@ -32,13 +32,15 @@ func TestParseListen(t *testing.T) {
 		{text: "8080/HTTP, 8080", want: "8080"},
 		{text: "5432/tcp", want: "5432/tcp", tcpOnly: true},
 		{text: "2222:22/tcp, 3000", want: "2222:22/tcp,3000"},
-		{text: "53/udp", problem: "UDP is not supported"},
-		{text: "80/", problem: "/tcp or /http"},
-		{text: "0", problem: "from 1 to 65535"},
-		{text: "65536", problem: "from 1 to 65535"},
-		{text: "80:", problem: "from 1 to 65535"},
-		{text: "127.0.0.1:80:80", problem: "EDGE_PORT:REPLICA_PORT"},
-		{text: "8000-8010", problem: "EDGE_PORT:REPLICA_PORT"},
+		{text: "5432/tpc", problem: "/tcp or /http", tcpOnly: true},
+		{text: "5432/tpc, 80", want: "80", problem: "/tcp or /http"},
+		{text: "53/udp", problem: "UDP is not supported", tcpOnly: true},
+		{text: "80/", problem: "/tcp or /http", tcpOnly: true},
+		{text: "0", problem: "from 1 to 65535", tcpOnly: true},
+		{text: "65536", problem: "from 1 to 65535", tcpOnly: true},
+		{text: "80:", problem: "from 1 to 65535", tcpOnly: true},
+		{text: "127.0.0.1:80:80", problem: "EDGE_PORT:REPLICA_PORT", tcpOnly: true},
+		{text: "8000-8010", problem: "EDGE_PORT:REPLICA_PORT", tcpOnly: true},
 		{text: "80, 80/tcp", want: "80", problem: "80 is listed twice"},
 		{text: joinPorts(tooMany), want: joinPorts(tooMany[:MaxListenPorts]), problem: "at most 32 ports"},
 	} {
@@ -63,6 +65,7 @@ func TestTCPAllowFrom(t *testing.T) {
 		{text: "fe80::1%eth0", problem: "a CIDR"},
 		{text: "true", problem: "a CIDR"},
 		{text: "2222=", problem: "a CIDR"},
+		{text: "2222,all", problem: "a CIDR"},
 		{text: "=all", problem: "a TCP port of SlimFaas/Listen"},
 		{text: "0=all", problem: "a TCP port of SlimFaas/Listen"},
 		{text: "22=all", problem: "a TCP port of SlimFaas/Listen"},   // the replica's port
@@ -90,12 +93,13 @@ func TestTCPSwitches(t *testing.T) {
 		spec, problems := Parse("f", map[string]string{
 			AnnotationListen: "22/tcp,25/tcp,80", AnnotationTCPWakeOnData: text, AnnotationTCPProxyProtocol: text,
 		})
-		if isInvalid := text == "80" || text == "true,25"; (len(problems) > 0) != isInvalid {
+		isInvalid := text == "80" || text == "true,25"
+		if (len(problems) > 0) != isInvalid {
 			t.Errorf("%q: problems %q", text, problems)
 		}
 		for _, port := range []int{0, 22, 25} {
 			options, enabled := spec.TCPOptionsFor(port), slices.Contains(want, port)
-			if options.WakeOnData != enabled || options.ProxyProtocol != enabled {
+			if options.WakeOnData != enabled || options.ProxyProtocol != (enabled || isInvalid) {
 				t.Errorf("%q: port %d has %+v", text, port, options)
 			}
 		}
@@ -151,6 +155,23 @@ func TestTCPOnlyFunctionIsPublishedAsPrivate(t *testing.T) {
 	spec, _ = Parse("f", annotations)
 	if spec.TCPOnly || !reflect.DeepEqual(spec.ForEdges(), spec) || len(spec.Hosts) > 0 {
 		t.Errorf("with a path under a host: %+v", spec.ForEdges())
+	}
+}
+
+func TestHostPathNeedsBareHostName(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"shop.example.com/api": "shop.example.com/api", "*.example.com/api/": "*.example.com/api",
+		"https://shop.example.com:8443/": "shop.example.com", "https://shop.example.com/#top": "shop.example.com",
+		"https://shop.example.com/api": "", "shop.example.com:8443/api": "", "//shop.example.com/api": "",
+		"shop.example.com/api?x=1": "", "shop.example.com/#top": "", "shop.example.com//": "",
+	} {
+		annotations := map[string]string{AnnotationHost: text}
+		spec, _ := Parse("f", annotations)
+		got, warnings := fmt.Sprint(spec.HostEntries()), Warnings("f", annotations)
+		if got != "["+want+"]" || (len(warnings) > 0) != (want == "") {
+			t.Errorf("%q claims %s with warnings %q, want [%s]", text, got, warnings, want)
+		}
 	}
 }
 
