@@ -44,8 +44,10 @@ func (r *relay) copyBulk(dst, src *net.TCPConn) error {
 			s.pipe.release()
 			return s.err
 		}
-		r.recordData()
-		if dstRaw.Write(drain) != nil || s.err != nil {
+		r.beginWrite(dst == r.server)
+		err := dstRaw.Write(drain)
+		r.endWrite(dst == r.server)
+		if err != nil || s.err != nil {
 			s.pipe.close() // it is not empty
 			return errWriteFailed
 		}

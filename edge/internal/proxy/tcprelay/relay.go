@@ -47,9 +47,10 @@ type relay struct {
 	onData         func()
 	checkInterval  time.Duration
 
-	hadData    atomic.Bool // bytes have passed since the last half-close check
-	endedCount atomic.Int32
-	done       chan struct{} // closed when both directions have ended
+	hadData     atomic.Bool // bytes have passed since the last half-close check
+	isUploading atomic.Bool // a write to the server is in progress
+	endedCount  atomic.Int32
+	done        chan struct{} // closed when both directions have ended
 }
 
 // errWriteFailed means that the destination accepts no more bytes.
@@ -72,12 +73,14 @@ func (r *relay) runDirection(dst, src *net.TCPConn) {
 		close(r.done)
 		return
 	}
-	r.watchHalfClosed(src, src == r.server || errors.Is(err, errWriteFailed))
+	r.watchHalfClosed(src, errors.Is(err, errWriteFailed))
 }
 
 // watchHalfClosed waits for the remaining direction to end. It closes the relay if the peer of finished has gone,
-// which the kernel's keep-alive probes reveal, or if requireData is set and no bytes pass for a whole interval.
-func (r *relay) watchHalfClosed(finished *net.TCPConn, requireData bool) {
+// which the kernel's keep-alive probes reveal, or if no bytes pass for a whole interval after the server has finished
+// or a write has failed.
+func (r *relay) watchHalfClosed(finished *net.TCPConn, writeFailed bool) {
+	requireData := finished == r.server || writeFailed
 	ticker := time.NewTicker(r.checkInterval)
 	defer ticker.Stop()
 	r.hadData.Store(true)
@@ -87,7 +90,14 @@ func (r *relay) watchHalfClosed(finished *net.TCPConn, requireData bool) {
 			return
 		case <-ticker.C:
 		}
-		if requireData && !r.hadData.Swap(false) || !requireData && isBroken(finished) {
+		isActive := r.hadData.Swap(false)
+		// A server that reads slowly is not a silent client. After a failed write, however, nothing reads from finished,
+		// which may therefore be stuck in a write of its own forever.
+		if !writeFailed && r.isUploading.Load() {
+			isActive = true
+			r.hadData.Store(true) // the write may end just before the next check
+		}
+		if requireData && !isActive || !requireData && isBroken(finished) {
 			r.close()
 		}
 	}
@@ -98,11 +108,22 @@ func (r *relay) close() {
 	_ = r.server.Close()
 }
 
-func (r *relay) recordData() {
+// beginWrite records that bytes have arrived and are being written, until endWrite. isUpload is true if they go to
+// the server.
+func (r *relay) beginWrite(isUpload bool) {
+	if isUpload {
+		r.isUploading.Store(true)
+	}
 	if !r.hadData.Load() {
 		r.hadData.Store(true)
 	}
 	r.onData()
+}
+
+func (r *relay) endWrite(isUpload bool) {
+	if isUpload {
+		r.isUploading.Store(false)
+	}
 }
 
 // copy moves bytes until it fails with io.EOF, errWriteFailed or a read error.
@@ -110,7 +131,7 @@ func (r *relay) copy(dst, src *net.TCPConn) error {
 	reader, writer := socket.WithRawSyscalls(src), socket.WithRawSyscalls(dst)
 	buf := make([]byte, smallBufferBytes)
 	for {
-		n, err := r.copyOnce(writer, reader, buf)
+		n, err := r.copyOnce(writer, reader, buf, dst == r.server)
 		if err == nil && n == len(buf) {
 			err = r.copyBulk(dst, src)
 		}
@@ -121,10 +142,11 @@ func (r *relay) copy(dst, src *net.TCPConn) error {
 }
 
 // copyOnce reads once into buf, and writes what it got.
-func (r *relay) copyOnce(dst, src net.Conn, buf []byte) (int, error) {
+func (r *relay) copyOnce(dst, src net.Conn, buf []byte, isUpload bool) (int, error) {
 	n, err := src.Read(buf)
 	if n > 0 {
-		r.recordData()
+		r.beginWrite(isUpload)
+		defer r.endWrite(isUpload)
 		if _, err := dst.Write(buf[:n]); err != nil {
 			return 0, errWriteFailed
 		}
@@ -139,7 +161,7 @@ func (r *relay) copyBuffered(dst, src *net.TCPConn) error {
 	buf := largeBuffers.Get().(*[largeBufferBytes]byte)
 	defer largeBuffers.Put(buf)
 	for hasInput(src) {
-		if _, err := r.copyOnce(dst, src, buf[:]); err != nil {
+		if _, err := r.copyOnce(dst, src, buf[:], dst == r.server); err != nil {
 			return err
 		}
 	}

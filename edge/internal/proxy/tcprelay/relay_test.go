@@ -130,6 +130,25 @@ func TestServerMayRespondLongAfterClientHalfClosed(t *testing.T) {
 	wait()
 }
 
+func TestBlockedUploadSurvivesServersHalfClose(t *testing.T) {
+	t.Parallel()
+	client, server, wait := startRelay(t.Context(), t, 400*time.Millisecond)
+	// Fill all buffers. A write that passes no byte at all shows that the relay is blocked too.
+	data, sent := randomBytes(1, 1<<20), 0
+	for n := 1; n > 0 || sent == 0; sent += n {
+		_ = client.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
+		n, _ = client.Write(data)
+	}
+	_ = client.CloseWrite()
+	_ = server.CloseWrite()
+	expectStream(t, client, nil)
+	<-time.After(1400 * time.Millisecond) // three checks
+	if n, err := io.Copy(io.Discard, server); err != nil || n != int64(sent) {
+		t.Errorf("received %d bytes and error %v, want %d", n, err, sent)
+	}
+	wait()
+}
+
 func TestRelayEndsWhenPeerIsGone(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string]func(client, server *net.TCPConn, cancel func()){
