@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -23,18 +24,26 @@ func (s *Set) FunctionNameForHost(host, path string) (name string, ok bool) {
 	if hosts == nil {
 		return "", false
 	}
-	routes := hosts.find(function.NormalizeHost(host))
-	if len(routes) == 0 {
-		return "", false
-	}
-	if routes[0].prefix == "" { // one function has the whole host
-		return routes[0].function, true
-	}
-	path = function.NormalizePath(path)
-	for _, r := range routes {
-		if function.HasPathPrefix(path, r.prefix) {
-			return r.function, true
+	host = function.NormalizeHost(host)
+	var claimant *Function // has paths under a more specific pattern
+	for routes := range hosts.matching(host) {
+		// Functions under one host name share an origin in browsers, so they must be in one namespace.
+		if claimant != nil && claimant.Record().GetNamespace() != routes[0].function.Record().GetNamespace() {
+			break
 		}
+		if routes[0].prefix == "" { // one function has the whole host
+			return routes[0].function.name, true
+		}
+		normalizedPath := function.NormalizePath(path)
+		for _, r := range routes {
+			if function.HasPathPrefix(normalizedPath, r.prefix) {
+				return r.function.name, true
+			}
+		}
+		claimant = routes[0].function
+	}
+	if claimant == nil {
+		return "", false
 	}
 	return NoFunction, true
 }
@@ -44,18 +53,26 @@ func (s *Set) FunctionNameForHost(host, path string) (name string, ok bool) {
 type hostTable struct{ exact, wildcard map[string][]hostRoute }
 
 // hostRoute sends the paths under a normalized prefix to a function. The empty prefix matches all paths.
-type hostRoute struct{ prefix, function string }
+type hostRoute struct {
+	prefix   string
+	function *Function
+}
 
-// find returns the routes for host, preferring an exact match and then the longest wildcard. The routes of different
-// patterns are never combined, because they may belong to different namespaces.
-func (h *hostTable) find(host string) []hostRoute {
-	routes := h.exact[host]
-	for i := 1; len(h.wildcard) > 0 && routes == nil && i < len(host); i++ {
-		if host[i] == '.' {
-			routes = h.wildcard[host[i:]]
+// matching yields the routes of each pattern that matches host: the exact name, and then wildcards, longest first.
+func (h *hostTable) matching(host string) iter.Seq[[]hostRoute] {
+	return func(yield func([]hostRoute) bool) {
+		if routes := h.exact[host]; routes != nil && !yield(routes) {
+			return
+		}
+		for i := 1; len(h.wildcard) > 0 && i < len(host); i++ {
+			if host[i] != '.' {
+				continue
+			}
+			if routes := h.wildcard[host[i:]]; routes != nil && !yield(routes) {
+				return
+			}
 		}
 	}
-	return routes
 }
 
 // invalidateHostIndex makes the next lookup rebuild the index. Building lazily avoids a rebuild per record
@@ -80,7 +97,7 @@ func (s *Set) buildHostTable() *hostTable {
 				return strings.Compare(prefix, r.prefix)
 			})
 			if !taken {
-				routesByHost[host] = slices.Insert(routesByHost[host], i, hostRoute{prefix, f.name})
+				routesByHost[host] = slices.Insert(routesByHost[host], i, hostRoute{prefix, f})
 			}
 		}
 	}
