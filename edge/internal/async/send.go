@@ -95,7 +95,7 @@ func (d *Deliverer) sendRequest(
 	responseMemory *message.Reservation,
 ) *wire.TryResult {
 	grant := a.grant
-	if err := lease.UsePort(message.EdgePortOf(request, lease.Function)); err != nil {
+	if err := message.UseStoredPort(lease, request); err != nil {
 		return noResponseResult(a, err.Error())
 	}
 	body := d.newStoredBody(grant)

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// edgePortHeaderName stores, among the stored headers, the function's port on which a call was accepted. It is a
-// reserved name, so a caller cannot set it.
+// edgePortHeaderName stores, among the stored headers, the function's port on which a call was accepted, as
+// EDGE_PORT:REPLICA_PORT with 0 for the replica's first port. It is a reserved name, so a caller cannot set it.
 const edgePortHeaderName = "Slimfaas-Edge-Port"
 
 // WithEdgePort records in stored that it arrived on a function's port, unless port is nil. It returns stored.
@@ -19,20 +20,28 @@ func WithEdgePort(stored *wire.StoredRequest, port *replica.Port) *wire.StoredRe
 		i, _ := slices.BinarySearchFunc(stored.GetHeaders(), edgePortHeaderName, func(h *wire.Header, name string) int {
 			return strings.Compare(h.GetName(), name)
 		})
-		field := &wire.Header{Name: edgePortHeaderName, Values: []string{strconv.Itoa(port.Number)}}
+		field := &wire.Header{Name: edgePortHeaderName, Values: []string{fmt.Sprintf("%d:%d", port.Number, port.ReplicaPort)}}
 		stored.Headers = slices.Insert(stored.Headers, i, field)
 	}
 	return stored
 }
 
-// EdgePortOf returns the HTTP port of f on which stored arrived. It returns nil if there was none, or f has lost it.
-func EdgePortOf(stored *wire.StoredRequest, f *replica.Function) *replica.Port {
-	if len(f.Ports()) == 0 {
+// UseStoredPort directs the lease to the replica port for which stored was accepted. It fails if that is not the
+// replica's first port, and no HTTP port of the function leads to it any more.
+func UseStoredPort(lease *replica.Lease, stored *wire.StoredRequest) error {
+	_, text, found := strings.Cut(headerValue(stored, edgePortHeaderName), ":")
+	if !found {
 		return nil
 	}
-	number, _ := strconv.Atoi(headerValue(stored, edgePortHeaderName))
-	if port := f.Port(number); port != nil && !port.TCP {
-		return port
+	replicaPort, _ := strconv.Atoi(text)
+	for _, port := range lease.Function.Ports() {
+		if !port.TCP && port.ReplicaPort == replicaPort {
+			return lease.UsePort(port)
+		}
 	}
-	return nil
+	if replicaPort == 0 || replicaPort == lease.Port {
+		return nil
+	}
+	return fmt.Errorf("the call is for the replica's port %d, to which no HTTP port of the function leads any more; "+
+		"restore that port in SlimFaas/Listen or the Service", replicaPort)
 }

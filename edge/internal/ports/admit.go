@@ -31,6 +31,8 @@ func (m *Manager) serveTCP(c *net.TCPConn, g *grant) {
 	switch {
 	case !m.admits(g, addr) && !m.awaitAdmission(g, addr):
 		err = fmt.Errorf("%s %w", addr, errNotAdmitted)
+	case g.port.Refusal != "":
+		err = errors.New(g.port.Refusal)
 	case isInternalAddress(m.AccessRules, addr):
 		err = m.Calls.ServeTCP(m.tcpCtx, c, g.function, g.port, quota.Caller{})
 	default:

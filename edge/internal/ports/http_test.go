@@ -1,6 +1,7 @@
 package ports_test
 
 import (
+	"bufio"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -11,7 +12,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/ports"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -131,18 +135,98 @@ func TestHTTPPortsShareConnectionLimit(t *testing.T) {
 	f.eventually("one connection is turned away", func() bool { _, evicted := f.Server.Conns(); return evicted == 1 })
 }
 
-func TestStoredCallRemembersItsPort(t *testing.T) {
+func TestStoredCallKeepsItsReplicaPort(t *testing.T) {
 	t.Parallel()
-	f, grant := start(t, edgetest.Config{}), &wire.PortGrant{Port: freePort(t), ReplicaPort: 9000}
-	web := f.open(record("web", 8000, grant))
-	r := httptest.NewRequest(http.MethodPost, "/", nil)
-	r.Header.Set("Slimfaas-Edge-Port", fmt.Sprint(grant.Port))
-	stored := message.NewStoredRequest(r, "/", "", nil, "/", false)
-	if message.EdgePortOf(stored, web) != nil {
-		t.Error("the caller's header chose the port")
+	f := &fixture{Edge: edgetest.Start(t, edgetest.Config{}), t: t} // without listeners, so that any port number will do
+	f.manager = ports.New(ports.Options{Functions: f.Functions})
+	for name, c := range map[string]struct {
+		acceptedOn *replica.Port
+		grants     []*wire.PortGrant // at the time of delivery
+		want       int               // 0 if the attempt fails
+	}{
+		"unchanged":  {&replica.Port{Number: 1, ReplicaPort: 9000}, []*wire.PortGrant{{Port: 1, ReplicaPort: 9000}}, 9000},
+		"renumbered": {&replica.Port{Number: 2, ReplicaPort: 9000}, []*wire.PortGrant{{Port: 1, ReplicaPort: 9000}}, 9000},
+		"redirected": {&replica.Port{Number: 1, ReplicaPort: 9000}, []*wire.PortGrant{{Port: 1}}, 0},
+		"removed":    {&replica.Port{Number: 1, ReplicaPort: 9000}, nil, 0},
+		"now TCP": {
+			&replica.Port{Number: 1, ReplicaPort: 9000}, []*wire.PortGrant{{Port: 1, ReplicaPort: 9000, Tcp: true}}, 0,
+		},
+		"first port by default": {&replica.Port{Number: 1}, []*wire.PortGrant{{Port: 1, ReplicaPort: 9000}}, 8000},
+		"first port by number":  {&replica.Port{Number: 1, ReplicaPort: 8000}, nil, 8000},
+		"only caller's header":  {nil, []*wire.PortGrant{{Port: 1, ReplicaPort: 9000}}, 8000},
+	} {
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
+		r.Header.Set("Slimfaas-Edge-Port", "1:9000")
+		stored := message.WithEdgePort(message.NewStoredRequest(r, "/", "", nil, "/", false), c.acceptedOn)
+		lease, ok := f.apply(record("web", 8000, c.grants...)).TryLeaseNamedReplica("web-0", load.Delivery)
+		if !ok {
+			t.Fatal("no replica")
+		}
+		err := message.UseStoredPort(lease, stored)
+		if (err != nil) != (c.want == 0) || err == nil && lease.Port != c.want {
+			t.Errorf("%s: port %d and error %v, want port %d", name, lease.Port, err, c.want)
+		}
+		lease.End()
 	}
-	if got := message.EdgePortOf(message.WithEdgePort(stored, web.Ports()[0]), web); got != web.Ports()[0] {
-		t.Errorf("got port %+v, want %+v", got, web.Ports()[0])
+}
+
+func TestHTTPPortShowsWaitingPage(t *testing.T) {
+	t.Parallel()
+	f, grant := start(t, edgetest.Config{FastPath: true}), &wire.PortGrant{Port: freePort(t)}
+	f.open(record("web", 0, grant), "WaitingPage", "true")
+	c := f.dial(external, grant.Port)
+	responses := bufio.NewReader(c)
+	browse := func(status int, fragment string) {
+		t.Helper()
+		_, _ = io.WriteString(c, "GET /cart HTTP/1.1\r\nHost: localhost\r\nAccept: text/html\r\n\r\n")
+		resp, err := http.ReadResponse(responses, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), fragment) {
+			t.Fatalf("got %d %s, want %d with %q", resp.StatusCode, body, status, fragment)
+		}
+	}
+	browse(http.StatusServiceUnavailable, "web is waking")
+	f.apply(record("web", startWeb(t, "web"), grant), "WaitingPage", "true")
+	browse(http.StatusOK, "web got localhost/cart")
+}
+
+func TestHTTPPortCarriesWebSocket(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, buffered, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer c.Close()
+		fmt.Fprintf(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n%s",
+			r.Header.Get("Upgrade"), r.RequestURI)
+		_, _ = io.Copy(c, buffered)
+	}))
+	t.Cleanup(server.Close)
+	f := start(t, edgetest.Config{FastPath: true})
+	grant := &wire.PortGrant{Port: freePort(t), ReplicaPort: portOf(server.Listener.Addr().String())}
+	web := f.open(record("web", 0, grant))
+	c := f.dial(external, grant.Port)
+	_, _ = io.WriteString(c, "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
+		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
+	f.eventually("the handshake is held", func() bool { return web.Load().Pending() == 1 })
+	f.apply(record("web", startWeb(t, "first"), grant))
+	stream := bufio.NewReader(c)
+	resp, err := http.ReadResponse(stream, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	const frame = "\x81\x82\x00\x00\x00\x00hi"
+	_, _ = io.WriteString(c, frame)
+	got := make([]byte, len("/ws"+frame))
+	_, err = io.ReadFull(stream, got)
+	if resp.StatusCode != http.StatusSwitchingProtocols || err != nil || string(got) != "/ws"+frame {
+		t.Errorf("got status %d, then %q and error %v", resp.StatusCode, got, err)
 	}
 }
 

@@ -87,6 +87,17 @@ func TestConnectionIsClosedIfFunctionDoesNotStart(t *testing.T) {
 	f.expectDropped(f.dial(internal, grant.Port), "no replica was ready in time; to wait longer than 1s")
 }
 
+func TestConnectionIsClosedIfNoReplicaAccepts(t *testing.T) {
+	t.Parallel()
+	f, grant := start(t, edgetest.Config{}), tcpGrant(t)
+	unreachable, _ := testkit.FullListener(t)
+	grant.ReplicaPort = portOf(unreachable.Addr().String())
+	rec := record("db", startEcho(t).port, grant)
+	rec.Replicas = append(rec.Replicas, record("db-2", startEcho(t).port).GetReplicas()...)
+	f.open(rec, "Configuration", `{"DefaultSync":{"HttpTimeout":1}}`)
+	f.expectDropped(f.dial(internal, grant.Port), "no replica accepted the connection in time")
+}
+
 func TestConnectionWaitsForReplicaPortThatOpensLate(t *testing.T) {
 	t.Parallel()
 	f, grant := start(t, edgetest.Config{}), tcpGrant(t)

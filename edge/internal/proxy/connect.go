@@ -106,6 +106,10 @@ func isDialTimeout(err error) bool {
 // replica. It returns an error if none is found.
 func (x *exchange) failOver(cause error, backlogFull bool) error {
 	x.lease.MarkDialFailed(!backlogFull)
+	// A TCP connection has no header timeout that would stop it from alternating between unreachable replicas.
+	if backlogFull && x.Port != nil && x.Port.TCP && time.Since(x.Start) >= x.FailoverTimeout {
+		return fmt.Errorf("%w: %w", errAcceptTimeout, cause)
+	}
 	currentKey := x.lease.IncarnationKey()
 	if !backlogFull && !slices.Contains(x.refusingReplicas, currentKey) { // a replica may refuse again after a wait
 		x.refusingReplicas = append(x.refusingReplicas, currentKey)

@@ -30,10 +30,11 @@ const (
 // over, including its body.
 type Lease struct {
 	*Replica
-	Function        *Function
-	countedCall     load.Call
-	slots           heldSlots
-	holdsDialPermit bool // counted by the replica's dialLimiter
+	Function          *Function
+	countedCall       load.Call
+	slots             heldSlots
+	holdsDialPermit   bool // counted by the replica's dialLimiter
+	usesSecondaryPort bool // see UsePort
 }
 
 // TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
@@ -239,7 +240,10 @@ func (l *Lease) markSuspected() {
 func (l *Lease) MarkResponded() {
 	l.MarkReached()
 	state := l.state
-	if state.refusingSince.Load() != 0 {
+	if l.usesSecondaryPort {
+		// The suspicion still ends below, because this call may have been the replica's trial.
+		state.secondaryRefusingSince.Store(0)
+	} else if state.refusingSince.Load() != 0 {
 		refusalWasConfirmed := state.isRefusalConfirmed()
 		state.refusingSince.Store(0)
 		if refusalWasConfirmed {
@@ -263,6 +267,12 @@ func (l *Lease) MarkResponded() {
 // reported to the scalers once it persists, and drops the replica's hint, which is a scaler's early
 // announcement of it.
 func (l *Lease) MarkDialFailed(refused bool) {
+	if l.usesSecondaryPort {
+		if refused {
+			l.state.secondaryRefusingSince.CompareAndSwap(0, time.Now().UnixNano())
+		}
+		return
+	}
 	l.markSuspected()
 	if !refused {
 		l.state.firstDialTimeoutAt.CompareAndSwap(0, time.Now().UnixNano())
@@ -287,14 +297,14 @@ const restartWindow = 10 * time.Second
 func (f *Function) MayBeRestarting() bool {
 	now := time.Now().UnixNano()
 	return slices.ContainsFunc(f.Replicas(), func(r *Replica) bool {
-		refusingSince := r.state.refusingSince.Load()
+		refusingSince := max(r.state.refusingSince.Load(), r.state.secondaryRefusingSince.Load())
 		return r.Usable() && refusingSince != 0 && now-refusingSince < int64(restartWindow)
 	})
 }
 
 // MarkFailed records that the call failed or timed out before a response, through no fault of the caller.
 func (l *Lease) MarkFailed() {
-	if l.state.failureCount.Add(1) >= failureThreshold {
+	if !l.usesSecondaryPort && l.state.failureCount.Add(1) >= failureThreshold {
 		l.markSuspected()
 	}
 }

@@ -80,8 +80,12 @@ func (l *Lease) IsDialLimited() bool { return l.holdsDialPermit }
 func (l *Lease) BacklogFreed() <-chan struct{} { return l.state.dialLimiter.backlogFreed }
 
 // TryRedial reports whether the call may dial its replica again after a timeout, acquiring a permit if
-// needed. It returns false if other calls hold all permits or the replica is no longer usable.
+// needed. It returns false if other calls hold all permits or the replica is no longer usable. A call to a
+// secondary port never redials, but queues again, so that it does not keep other calls from the replica.
 func (l *Lease) TryRedial() bool {
+	if l.usesSecondaryPort {
+		return false
+	}
 	if l.holdsDialPermit || !l.Usable() {
 		return l.holdsDialPermit && l.Usable()
 	}

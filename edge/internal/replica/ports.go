@@ -23,6 +23,8 @@ type Port struct {
 	AllowFrom     []netip.Prefix
 	WakeOnData    bool // hold a TCP connection until its first byte before waking the function
 	ProxyProtocol bool // send a PROXY protocol header to the replica
+	// Refusal, if not empty, says why the function's access rules have come to forbid this TCP port.
+	Refusal string
 	// GrantedIn is the version of the record that has the grant. While a port moves between two functions, both may
 	// list it, and the newer grant takes precedence.
 	GrantedIn *wire.Version
@@ -32,15 +34,16 @@ type Port struct {
 type portGrants struct {
 	ports   []*Port
 	tcpOnly bool
+	spec    *function.Specification // of the record that has the grants; nil without ports
 }
 
-// withRecord returns the grants after rec has arrived. A scaler that does not know about ports changes nothing.
+// withRecord returns the grants after rec has arrived. A scaler that does not know about ports closes none.
 func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specification) portGrants {
 	if rec.GetDeleted() {
 		return portGrants{}
 	}
 	if !rec.GetAssignsPorts() {
-		return g
+		return g.withAccessRules(spec)
 	}
 	next := portGrants{tcpOnly: spec.TCPOnly}
 	for _, grant := range rec.GetPorts() {
@@ -57,9 +60,33 @@ func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specific
 				port.AllowFrom = append(port.AllowFrom, network)
 			}
 		}
-		next.ports = append(next.ports, port)
+		next.ports, next.spec = append(next.ports, port), spec
 	}
 	return next
+}
+
+// withAccessRules sets the Refusal of each TCP port from the specification of a scaler that does not know about ports.
+// The fields that such a specification lacks are taken from the one that came with the grants.
+func (g portGrants) withAccessRules(spec *function.Specification) portGrants {
+	if len(g.ports) == 0 {
+		return g
+	}
+	rules := *spec
+	rules.Listen, rules.TCPOptions, rules.TCPOnly = g.spec.Listen, g.spec.TCPOptions, g.tcpOnly
+	all := make([]function.ListenPort, len(g.ports))
+	for i, port := range g.ports {
+		all[i] = function.ListenPort{Port: port.Number, ReplicaPort: port.ReplicaPort, TCP: port.TCP}
+	}
+	g.ports = slices.Clone(g.ports)
+	for i, port := range g.ports {
+		if port.TCP {
+			checked := *port
+			// No option names the port of a Service, so it gets those for all ports.
+			checked.Refusal = rules.PortRefusal(all[i], rules.TCPOptionsFor(port.Number), all)
+			g.ports[i] = &checked
+		}
+	}
+	return g
 }
 
 // Ports returns the function's edge ports. The caller must not modify them.
@@ -83,6 +110,9 @@ var ErrForbiddenTarget = errors.New("the target is a port of SlimFaas, or the re
 
 // UsePort directs the lease to the replica port behind an edge port. It does nothing if port is nil. After
 // ErrForbiddenTarget, the replica must not be dialed.
+//
+// The dial cap and the record of failures describe the replica's first port. Failures on another port, which is called
+// a secondary port, do not count towards them.
 func (l *Lease) UsePort(port *Port) error {
 	if port == nil {
 		return nil
@@ -95,7 +125,8 @@ func (l *Lease) UsePort(port *Port) error {
 	if target != l.Port {
 		redirected := *l.Replica
 		redirected.Port, redirected.Address = target, net.JoinHostPort(l.Host, strconv.Itoa(target))
-		l.Replica = &redirected
+		l.Replica, l.usesSecondaryPort = &redirected, true
+		l.MarkConnected(true) // gives back the dial permit without raising the cap
 	}
 	return nil
 }

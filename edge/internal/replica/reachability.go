@@ -7,7 +7,7 @@ import "slices"
 
 // MarkReached records that the replica has accepted a connection.
 func (l *Lease) MarkReached() {
-	if l.state.everConnected.Load() {
+	if l.state.everConnected.Load() || l.usesSecondaryPort {
 		return
 	}
 	l.state.everConnected.Store(true)

@@ -59,6 +59,8 @@ type replicaState struct {
 	suspicionCount     atomic.Int32 // consecutive periods of being avoided; each lasts twice as long
 	failureCount       atomic.Int32 // consecutive calls that failed before a response
 
+	secondaryRefusingSince atomic.Int64 // like refusingSince, for all other ports; see Lease.UsePort
+
 	inRecord bool // listed in the function table, not just hinted; guarded by Function.mu
 }
 
