@@ -326,7 +326,13 @@ func (c *Cluster) Names(prefix string) []string {
 }
 
 // Replicas returns the number of running replicas of a function. Each replica is one process.
-func (c *Cluster) Replicas(function string) int { return len(c.Names("fn-" + function + "-")) }
+func (c *Cluster) Replicas(function string) int {
+	prefix := "fn-" + function + "-"
+	// The prefix of "shop" also matches the replicas of "shop-api".
+	return len(slices.DeleteFunc(c.Names(prefix), func(name string) bool {
+		return strings.Contains(strings.TrimPrefix(name, prefix), "-")
+	}))
+}
 
 // Signal sends a signal to a process of the stack by name.
 func (c *Cluster) Signal(name string, sig syscall.Signal) {
