@@ -58,10 +58,15 @@ var (
 	}
 )
 
-// completeExample puts a bare list of annotations into a local manifest. It returns any other example as it is.
+// completeExample puts a bare list of annotations into a local manifest, or into a Service if that is where they
+// belong. It returns any other example as it is.
 func completeExample(text string) string {
 	if !bareAnnotationsPattern.MatchString(text) {
 		return text
+	}
+	if strings.HasPrefix(text, "SlimFaas/TargetFunction:") {
+		return "apiVersion: v1\nkind: Service\nspec: {ports: [{port: 80}]}\nmetadata:\n  name: shop\n  annotations:\n    " +
+			text
 	}
 	for _, pair := range dependentAnnotations {
 		if required, _, _ := strings.Cut(pair[1], " "); strings.Contains(text, pair[0]) && !strings.Contains(text, required) {
