@@ -58,7 +58,8 @@ func TestTimingMemoryOfWebSockets(t *testing.T) {
 	}))
 	t.Cleanup(function.Close)
 	c := cluster.Start(t, cluster.Options{
-		Env:       []string{"EDGE_MAX_CONNECTIONS=20000"},
+		// Handshakes wait in the edge while the function's accept backlog is full.
+		Env:       []string{"EDGE_PARKED_PER_FUNCTION=20000", "EDGE_PARKED_TOTAL=20000", "EDGE_MAX_CONNECTIONS=20000"},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "sockets", DebugURL: function.URL}),
 	})
 	for i, conn := range harness.OpenConnections(t, c, socketCount,

@@ -264,6 +264,8 @@ func (c *Conn) NothingReceived() bool { return c.headerBytesLeft == c.maxHeaderB
 func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
 	buffered, _ = c.reader.Peek(c.reader.Buffered()) // cannot fail
 	buffered = append(bytes.Clone(buffered), c.prefetched...)
-	c.reader = nil // free the buffer, which would double the memory of an idle tunnel
+	c.reader.Reset(nil)
+	detachedReaders.Put(c.reader)
+	c.reader = nil // keeping the buffer would double the memory of an idle tunnel
 	return c.Conn, buffered
 }

@@ -261,9 +261,14 @@ type Conn struct {
 	encoder         Encoder
 }
 
+// detachedReaders holds the readers of detached connections for new ones. When many tunnels open at once, their
+// readers would otherwise be most of the garbage.
+var detachedReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBufferSize) }}
+
 func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
 	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeaderBytes}
-	c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
+	c.reader, _ = detachedReaders.Get().(*bufio.Reader)
+	c.reader.Reset((*headerLimitReader)(c))
 	c.idleChecker.init(netConn)
 	return c
 }
