@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"sync"
 	"time"
 )
 
@@ -27,7 +28,7 @@ type staticFile struct {
 	etag string
 }
 
-var filesByName = loadFiles()
+var filesByName = sync.OnceValue(loadFiles)
 
 func loadFiles() map[string]staticFile {
 	byName := map[string]staticFile{}
@@ -49,7 +50,7 @@ func loadFiles() map[string]staticFile {
 // Serve responds with the named file, and returns false if there is no such file. The dashboard's page is
 // index.html.
 func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
-	f, ok := filesByName[name]
+	f, ok := filesByName()[name]
 	if !ok {
 		return false
 	}
