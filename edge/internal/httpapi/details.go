@@ -162,12 +162,12 @@ func joinPathAndQuery(path, query string) string {
 
 // activityResponse is the response of /activity/{function}.
 type activityResponse struct {
-	Replicas      []replicaJSON    `json:"Replicas"`
-	Subscriptions []string         `json:"Hears"`  // names of the events that the function subscribes to
-	EventAttempts []attemptJSON    `json:"Events"` // recent, newest first; likewise CallAttempts
-	CallAttempts  []attemptJSON    `json:"Calls"`
-	PublicAddress publicAddress    `json:"Public"`
-	Settings      functionSettings `json:"Settings"`
+	Replicas      []replicaJSON     `json:"Replicas"`
+	Subscriptions []string          `json:"Hears"`  // names of the events that the function subscribes to
+	EventAttempts []attemptJSON     `json:"Events"` // recent, newest first; likewise CallAttempts
+	CallAttempts  []attemptJSON     `json:"Calls"`
+	PublicAddress publicAddress     `json:"Public"`
+	Settings      effectiveSettings `json:"Settings"`
 }
 
 // serveActivity serves /activity/{function}: the function's replicas, settings and recent delivery attempts.

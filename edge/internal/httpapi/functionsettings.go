@@ -6,10 +6,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// functionSettings is the effective configuration of a function, with defaults applied, as the dashboard shows
+// effectiveSettings is the effective configuration of a function, with defaults applied, as the dashboard shows
 // it. It is a selection from function.Specification that omits everything that may hold credentials, such as
 // the headers of probes and the URLs of metric sources.
-type functionSettings struct {
+type effectiveSettings struct {
 	IdleTimeoutSeconds int `json:"IdleTimeoutSeconds"` // the current one, which may come from a schedule
 	// StreamIdleTimeoutSeconds is how long an idle stream keeps the function awake. Zero means indefinitely.
 	StreamIdleTimeoutSeconds float64 `json:"StreamIdleTimeoutSeconds"`
@@ -47,9 +47,9 @@ type pathRule struct {
 }
 
 // settingsOf returns the settings that are in effect at the given time.
-func settingsOf(spec *function.Specification, now time.Time) functionSettings {
+func settingsOf(spec *function.Specification, now time.Time) effectiveSettings {
 	async := spec.Configuration.DefaultAsync
-	settings := functionSettings{
+	settings := effectiveSettings{
 		IdleTimeoutSeconds:         int(spec.IdleTimeout(now) / time.Second),
 		StreamIdleTimeoutSeconds:   spec.StreamIdleTimeout.Seconds(),
 		ReplicasMin:                spec.ReplicasMin,

@@ -257,7 +257,7 @@ schemas:
       Public: *address
       Settings: The function's effective settings.
   FunctionSettings:
-    go: edge/internal/httpapi.functionSettings
+    go: edge/internal/httpapi.effectiveSettings
     text: A function's effective settings, from its annotations and the defaults.
     fields:
       IdleTimeoutSeconds: *idleTimeout
