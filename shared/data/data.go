@@ -165,7 +165,7 @@ func Unavailable(reason string) problem.Problem {
 
 // ReasonOutdatedQueue is the reason to pass to Unavailable if a queue node still runs a release that has no
 // /data routes.
-const ReasonOutdatedQueue = "a queue node runs an older release that does not support data. Finish the upgrade of " +
+const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. Finish the upgrade of " +
 	"the queue nodes."
 
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
