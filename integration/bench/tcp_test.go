@@ -135,8 +135,7 @@ func skipWithout(t *testing.T, programs ...string) {
 	}
 	for _, program := range programs {
 		if proxies.Find(program) == "" {
-			fmt.Printf("%s is not installed: %s is left out\n", program, t.Name())
-			t.SkipNow()
+			t.Skipf("%s is not installed", program)
 		}
 	}
 }
