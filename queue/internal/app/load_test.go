@@ -143,6 +143,6 @@ func (c *cluster) runEdge(ctx context.Context, name string, delivered *sync.Map)
 		heartbeats.Wait()
 		_ = stream.CloseRequest()
 		_ = stream.CloseResponse()
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(5 * time.Millisecond) // back off before reconnecting, as an edge does
 	}
 }
