@@ -32,6 +32,7 @@ const (
 	AnnotationScale                             = "SlimFaas/Scale"
 	// Extensions: annotations that SlimFaas for .NET, the predecessor of this implementation, does not have.
 	AnnotationHealth           = "SlimFaas/Health"
+	AnnotationIdleCheck        = "SlimFaas/IdleCheck"
 	AnnotationProbeEarly       = "SlimFaas/ProbeEarly"
 	AnnotationStreamIdle       = "SlimFaas/StreamIdleTimeout"
 	AnnotationPort             = "SlimFaas/Port"
@@ -78,7 +79,7 @@ var (
 		AnnotationNumberParallelRequest, AnnotationNumberParallelRequestPerPod, AnnotationReplicasStartAsSoonAsOne,
 		AnnotationDependsOn, AnnotationSubscribeEvents, AnnotationDefaultVisibility, AnnotationPathsStartWithVisibility,
 		AnnotationDefaultTrust, AnnotationConfiguration, AnnotationSchedule, AnnotationScale, AnnotationHealth,
-		AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle,
+		AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle, AnnotationIdleCheck,
 		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey,
 		AnnotationEventsWake,
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
@@ -196,6 +197,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 			spec.Health = &health
 		}
 	}
+	spec.IdleCheck = reader.readIdleCheck()
 	spec.Port = reader.whole(AnnotationPort, 0, bounds{1, 65535, ""})
 	spec.WaitingPage = reader.boolean(AnnotationWaitingPage, false)
 	spec.NoWakePaths = reader.readNoWakePaths()

@@ -71,12 +71,7 @@ func readHealth(s section) Health {
 		Timeout:          readSeconds("timeoutSeconds", defaultHealthTimeoutSeconds),
 		StartupTimeout:   readSeconds("startupTimeoutSeconds", defaultStartupTimeoutSeconds),
 	}
-	if h.Path != "" &&
-		(!strings.HasPrefix(h.Path, "/") || strings.HasPrefix(h.Path, "//") || strings.ContainsFunc(h.Path, func(
-			r rune,
-		) bool {
-			return r <= ' ' || r == 0x7f
-		})) {
+	if h.Path != "" && !isRequestPath(h.Path) {
 		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
 	usesTCP := s.readTCPProbe(&h)

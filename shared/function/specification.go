@@ -43,6 +43,9 @@ type Specification struct {
 	Scale *Scale `json:"Scale,omitempty"`
 	// Health (extension) is the readiness probe. If it is nil, the orchestrator's own probes apply.
 	Health *Health `json:"Health,omitempty"`
+	// IdleCheck (extension) must pass before a replica is stopped. It is left out of the function table, because
+	// only the scaler needs it and its headers may hold credentials.
+	IdleCheck *IdleCheck `json:"-"`
 	// ProbeEarly (extension) lets edges probe a starting replica instead of waiting for the orchestrator to
 	// report it ready.
 	ProbeEarly bool `json:"ProbeEarly"`

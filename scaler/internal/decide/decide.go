@@ -47,6 +47,8 @@ type Decision struct {
 	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
 	// or is scaled by something else.
 	Scaling *scale.Decision
+	// HeldByIdleCheck is true if replicas that would be stopped are kept until they pass their idle check.
+	HeldByIdleCheck bool
 }
 
 // Decide returns how many replicas f should have. f must be one of the functions passed to NewEvaluator.

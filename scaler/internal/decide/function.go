@@ -87,6 +87,8 @@ type Function struct {
 	// ForcedToSleepAt is the last time at which an operator kept the function at zero replicas. Earlier
 	// activity of other functions does not wake it.
 	ForcedToSleepAt time.Time
+	// HeldByIdleCheck is true if the function's idle check held back the previous decision.
+	HeldByIdleCheck bool
 }
 
 // AutoscalerInputs holds the measurements of a function that has a scaling target or metric triggers.
