@@ -7,6 +7,7 @@
 //	RECORD_END       also record the termination signal ("term") and the exit ("gone")
 //	HOST             address to listen on; the default is 127.0.0.1
 //	HOLD_MB          megabytes of memory to allocate and keep
+//	LOCK_FILE        file to lock until the exit; records "locked", or "contended" and then fails
 //	START_DELAY_MS   delay before listening
 //	ROUTES_DELAY_MS  time during which /health succeeds but all other paths return 404;
 //	                 the body of /health shows whether that time is over
@@ -262,6 +263,19 @@ func allocateResidentMemory(megabytes string) {
 	}
 }
 
+// lockUntilExit takes an exclusive lock on a file, as a model server takes a GPU.
+func (r *recorder) lockUntilExit(path string) {
+	fd, err := syscall.Open(path, syscall.O_CREAT|syscall.O_RDWR, 0o600) // an os.File would be closed when collected
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		r.appendLine(Line{Phase: "contended"})
+		log.Fatalf("locking %s: %v", path, err)
+	}
+	r.appendLine(Line{Phase: "locked"})
+}
+
 func main() {
 	allocateResidentMemory(os.Getenv("HOLD_MB"))
 	file, err := os.OpenFile(os.Getenv("RECORD"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
@@ -269,6 +283,9 @@ func main() {
 		log.Fatal(err)
 	}
 	r := &recorder{seenKeys: map[string]bool{}, file: file, replicaIndex: os.Getenv("SLIMFAAS_REPLICA_INDEX")}
+	if path := os.Getenv("LOCK_FILE"); path != "" {
+		r.lockUntilExit(path)
+	}
 	if delayMs, err := strconv.Atoi(os.Getenv("START_DELAY_MS")); err == nil {
 		time.Sleep(time.Duration(delayMs) * time.Millisecond)
 	}

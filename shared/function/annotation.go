@@ -85,7 +85,7 @@ var (
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
-		AnnotationAllowVolumeDeletion,
+		AnnotationAllowVolumeDeletion, AnnotationExclusiveGroup, AnnotationExclusiveMinStay, AnnotationExclusiveMaxWait,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 		AnnotationListen, AnnotationTCPAllowFrom, AnnotationTCPWakeOnData, AnnotationTCPProxyProtocol,
 	}
@@ -251,6 +251,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 				AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
+	spec.Group = reader.readGroup(&spec)
 	return spec
 }
 

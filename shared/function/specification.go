@@ -109,6 +109,8 @@ type Specification struct {
 	WakeOnDeploy bool `json:"WakeOnDeploy,omitempty"`
 	// AllowVolumeDeletion (extension) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
 	AllowVolumeDeletion bool `json:"AllowVolumeDeletion,omitempty"`
+	// Group (extension) is the exclusive group of which the function is a member, or nil.
+	Group *Group `json:"Group,omitempty"`
 	// WaitingPage (extension) serves browsers a self-refreshing page while the function wakes.
 	WaitingPage bool `json:"WaitingPage,omitempty"`
 	// NoWakePaths and NoWakeUserAgents (extension) select non-waking requests, which neither wake the

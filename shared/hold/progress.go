@@ -15,7 +15,7 @@ type Progress struct {
 	// Ready is the number of functions that have a ready replica.
 	Ready   int        `json:"Ready"`
 	Pending []Function `json:"Pending"` // not ready yet
-	Skipped []Function `json:"Skipped"` // paused, or not scaled by SlimFaas and without replicas
+	Skipped []Function `json:"Skipped"` // paused, not scaled by SlimFaas, or kept out by an exclusive group
 	// Services are the Kubernetes Services that are routed through the edges, as namespace/name. They stop
 	// working at an uninstall unless they get their selector back.
 	Services []string `json:"Services,omitempty"`

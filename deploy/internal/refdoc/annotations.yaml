@@ -121,6 +121,32 @@ sections:
         example: "true"
         description: Shows browsers a page that reloads itself during a cold start. Other clients wait as usual.
 
+  - title: Exclusive groups
+    intro: See [Take turns on one GPU](../guides/exclusive-groups.md).
+    entries:
+      - name: SlimFaas/ExclusiveGroup
+        type: string
+        unset: the function runs regardless of others
+        example: gpu0
+        description: >-
+          Names a group of functions in one namespace, of which at most one runs. When a sleeping member is called, the
+          running one drains and ends first. A member has at most one replica, and cannot have `SlimFaas/ReplicasMin`
+          above 0 or `SlimFaas/SleepMode: pause`.
+      - name: SlimFaas/ExclusiveMinStay
+        type: duration
+        default: 10s
+        example: 1m
+        description: >-
+          How long the function keeps its exclusive group after it has become ready, even if other members are waiting.
+          It takes precedence over their `SlimFaas/ExclusiveMaxWait`. The minimum is 1s.
+      - name: SlimFaas/ExclusiveMaxWait
+        type: duration
+        default: 20s
+        example: 5m
+        description: >-
+          How long the function waits for a running member that still has calls. After that, the running member gets no
+          new calls, drains and stops. The minimum is 1s.
+
   - title: Readiness
     intro: See [Health checks](../guides/health-checks.md).
     entries:

@@ -205,7 +205,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
 		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
-			s.wakeFunctionsWithDependencies(ctx, projectParts.Functions, request.Environ)
+			s.wakeThroughScaler(ctx, withoutGroupRivals(projectParts.Functions), request.Environ)
 			portURLs, notes := s.awaitEdgePorts(ctx, projectParts.Functions, reservedPorts)
 			send(wire.LocalJoined{Type: wire.LocalJoinEventReady, PortURLs: portURLs, Notes: notes})
 		}
@@ -262,9 +262,8 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 		return nil, err
 	}
 	for _, f := range projectParts.Functions { // start them now: the user wants to see the application run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.stateDir.isPaused(f.Name) {
-			// Functions with DependsOn are skipped here. Join wakes them later, so that their dependencies
-			// start first.
+		if f.DebugURL == "" && !startsThroughScaler(f) && !s.plan.stateDir.isPaused(f.Name) {
+			// Join wakes the others later.
 			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
 		}
 	}

@@ -31,13 +31,12 @@ func alwaysOnFunctions(functions []manifest.Function) []manifest.Function {
 	return slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return f.Spec.ReplicasMin == 0 })
 }
 
-// wakeFunctionsWithDependencies starts those of the functions that have DependsOn. It sends a wake request to
-// the edge (the proxy) instead of starting them directly, so that the scaler starts their dependencies first,
-// as at every later cold start.
-func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []manifest.Function, environ []string) {
+// wakeThroughScaler starts those of the functions for which startsThroughScaler is true. It sends a wake request
+// to the edge (the proxy) instead of starting them directly, as at every later cold start.
+func (s *stack) wakeThroughScaler(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		// A function with a DebugURL is served by a process that the user starts.
-		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
+		if !startsThroughScaler(f) || f.DebugURL != "" {
 			continue
 		}
 		err := s.wakeViaEdge(ctx, f.Name, environ)
@@ -50,7 +49,7 @@ func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []m
 		s.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
 			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
-			if !s.plan.stateDir.isPaused(name) {
+			if !s.plan.stateDir.isPaused(name) && !s.fleet.IsGroupMember(name) {
 				// The fleet, which runs the replicas, is asked directly.
 				_, _ = s.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
 			}

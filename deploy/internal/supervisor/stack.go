@@ -339,7 +339,7 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 	}
 	wg.Go(func() {
 		s.awaitReady(ctx)
-		s.wakeFunctionsWithDependencies(ctx, alwaysOnFunctions(s.opts.Manifest.Functions), s.opts.Environ)
+		s.wakeThroughScaler(ctx, alwaysOnFunctions(s.opts.Manifest.Functions), s.opts.Environ)
 	})
 	if s.clients != nil {
 		wg.Go(func() { s.clients.stopIfUnused(ctx) })

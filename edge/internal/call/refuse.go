@@ -79,6 +79,9 @@ func (h *Handler) writeNoReplicaError(
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
 			" (" + timeoutSource + "). GET /explain/" + f.Name() + " shows what it is waiting for."
+		if holder := f.GroupHolderFor(info.Caller.IsInternal); holder != "" {
+			p.Detail += " It is waiting for its turn in an exclusive group, which " + holder + " holds."
+		}
 		if info.Caller.IsInternal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {

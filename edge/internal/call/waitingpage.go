@@ -28,6 +28,7 @@ type WaitingPageData struct {
 	Seconds  int    // typical duration of a cold start, or 0 if unknown
 	Fails    bool   // the function fails to start
 	Reason   string // why the start fails; empty unless the caller is internal
+	Holder   string // the member of an exclusive group for which the function waits, or empty
 }
 
 // ReadWaitingPage parses an html/template file and executes it once with sample data. If file is empty, it
@@ -42,6 +43,7 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 	}
 	for _, w := range []WaitingPageData{
 		{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"},
+		{Function: "f", Holder: "g"},
 	} {
 		if err := p.customTemplate.Execute(io.Discard, w); err != nil {
 			return p, fmt.Errorf("invalid template in EDGE_WAITING_PAGE_FILE: %w", err)
@@ -60,7 +62,7 @@ func (p WaitingPage) write(
 	h := w.Header()
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
-	data := WaitingPageData{Function: f.Name(), Fails: f.FailsToStart()}
+	data := WaitingPageData{Function: f.Name(), Fails: f.FailsToStart(), Holder: f.GroupHolderFor(showReason)}
 	if seconds := math.Round(typicalStartTime.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
 	}
@@ -82,6 +84,10 @@ func renderBuiltinPage(data WaitingPageData) string {
 	title, text := data.Function+" is waking up", " was asleep and is waking up."
 	if data.Seconds > 0 {
 		text += fmt.Sprintf(" This usually takes about %d seconds.", data.Seconds)
+	}
+	if data.Holder != "" {
+		title, text = data.Function+" is waiting for its turn", " is waiting for its turn, and starts after "+
+			data.Holder+" has stopped."
 	}
 	if data.Fails {
 		title, text = data.Function+" failed to start",

@@ -55,6 +55,7 @@ func functionHealthInput(
 		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
 		DeadLetters: asyncCalls.deadLetters, StartTimedOut: replica.IsStartTimeoutDetail(history.CrashDetail),
+		GroupHolder: f.GroupHolder(),
 	}
 	if reasons := notReadyReasons(record); len(reasons) > 0 {
 		input.NotReadyReason = reasons[0]

@@ -18,6 +18,8 @@ const (
 	// their result by callback.
 	stallThreshold         = 10 * time.Second
 	callbackStallThreshold = 5 * time.Minute
+	// turnStallThreshold applies while another member holds the function's exclusive group.
+	turnStallThreshold = 10 * time.Minute
 )
 
 // Function is the state of a function across all edges and the queue. Each time field gives the moment when a
@@ -37,6 +39,7 @@ type Function struct {
 
 	RecentCalls RecentCalls
 
+	GroupHolder       string    // the member of an exclusive group for which the function waits, or empty
 	PendingSince      time.Time // requests wait for a replica, and none has obtained one since this time
 	OldestAsyncDueAt  time.Time // when the oldest deliverable async call began to wait
 	RunningAsyncCalls uint64    // async calls in progress
@@ -133,6 +136,9 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
+	if f.GroupHolder != "" {
+		return checkLongWaitForTurn(f, now)
+	}
 	threshold := max(stallThreshold, 2*f.RecentCalls.PeakAttemptDuration)
 	if f.AwaitingCallback > 0 {
 		threshold = max(threshold, callbackStallThreshold)
@@ -164,6 +170,21 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	issue.Remedy = fmt.Sprintf("Run `slimfaas explain %[1]s` to see what is in progress. "+
 		"If the replicas hang, replace them with `slimfaas restart %[1]s`.", f.Name)
 	return issue, true
+}
+
+// checkLongWaitForTurn replaces checkStuckCalls for a function whose calls are meant to wait for a while.
+func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
+	asyncIsStuck := !f.OldestAsyncDueAt.IsZero() &&
+		isOlderThan(latest(f.OldestAsyncDueAt, f.RecentCalls.LastAttemptAt), turnStallThreshold, now)
+	if !asyncIsStuck && !isOlderThan(f.PendingSince, turnStallThreshold, now) {
+		return Issue{}, false
+	}
+	return Issue{
+		Kind: CallsStuck, Severity: Warning, Text: "Calls to " + f.Name + " are stuck.",
+		Reason: fmt.Sprintf("They have waited more than %s for their turn in an exclusive group, which %s holds.",
+			formatDuration(turnStallThreshold), f.GroupHolder),
+		Remedy: fmt.Sprintf("Run `slimfaas explain %s` to see why it keeps running.", f.GroupHolder),
+	}, true
 }
 
 func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {

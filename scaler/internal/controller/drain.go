@@ -59,6 +59,10 @@ func (t *leaderTerm) advanceDrain(
 		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims,
 			"reason", st.decision.Reason)
 	}
+	if action == drain.Stop && t.awaitsUnfinishedWork(now, st) {
+		st.waitingFor = "callbacks of async calls, or calls to the functions that depend on it"
+		return drain.Wait
+	}
 	if action == drain.Stop && now.Before(st.retryAt) {
 		return drain.Wait
 	}

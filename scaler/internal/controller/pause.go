@@ -124,7 +124,7 @@ func (st *functionState) keepAwakeStatus() wire.KeepAwake {
 	switch {
 	case st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff:
 		return wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED
-	case st.decisionInput.Paused || st.decision.Kind == decide.Unmanaged:
+	case st.decisionInput.Paused || st.decision.Kind == decide.Unmanaged || st.turn.Holder != "":
 		return wire.KeepAwake_KEEP_AWAKE_SKIPPED
 	}
 	return wire.KeepAwake_KEEP_AWAKE_KEPT

@@ -39,6 +39,9 @@ type functionState struct {
 	lastScaleResponse *orchestrator.ScaleResult
 	staleRevisions    []orchestrator.Revision
 
+	turn            decide.Turn           // what the exclusive groups require of the function
+	plannedRevision orchestrator.Revision // of a member, when the turns were last planned
+
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
 	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax
 	lastCappedAt        time.Time      // time of the last pass if ReplicaMax applied in it, else zero
@@ -74,6 +77,7 @@ func (t *leaderTerm) reconcile(
 	scaleDownBlocker := t.scaleDownBlocker(now, workloads)
 	functions := t.decisionInputs(now, workloads, scaleDownBlocker)
 	evaluator := decide.NewEvaluator(now, functions)
+	turns := t.planTurns(now, workloads, evaluator, functions, scaleDownBlocker)
 	metrics := make([]FunctionMetrics, 0, len(functions))
 	var records []*wire.FunctionRecord
 	// An operator can ask to keep every function awake. The request first wakes functions after their
@@ -82,6 +86,8 @@ func (t *leaderTerm) reconcile(
 	for _, input := range functions {
 		st, fn := t.states[input.Name], workloads.Functions[input.Name]
 		st.decisionInput, st.decision = input, evaluator.Decide(input)
+		st.turn = turns[input.Name]
+		st.turn.Apply(input, &st.decision)
 		if st.decision.Kind == decide.ManualOverride && st.decision.Replicas == 0 {
 			st.forcedToSleepAt = now
 		}

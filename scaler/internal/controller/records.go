@@ -23,6 +23,7 @@ type recordInputs struct {
 	unavailableReasons     []string
 	portFailures           []string
 	blockingPausedFunction string
+	groupHolder            string
 	keepAwakeStatus        wire.KeepAwake
 }
 
@@ -63,13 +64,14 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
 		requestedReplicas: requestedReplicas, draining: draining,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
+		groupHolder: st.turn.Holder,
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
 	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason &&
 		st.lastPublished.requestedReplicas == requestedReplicas &&
 		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
-		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus &&
+		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
@@ -86,6 +88,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.Warnings = slices.Concat(inputs.portFailures, f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
+	newRecord.GroupHolder = inputs.groupHolder
 	newRecord.KeepAwake = inputs.keepAwakeStatus
 	if subject := t.Workloads.PauseKey(f); subject != f.Name {
 		newRecord.PauseSubject = subject

@@ -68,9 +68,13 @@ func (t *leaderTerm) planScaleUp(
 	if now.Before(st.retryAt) {
 		return st.retryAt
 	}
+	isMember := f.Spec.Group != nil
+	if isMember && !st.turn.MayStart {
+		return time.Time{}
+	}
 	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
-	// wait, so it bypasses the waker.
-	if current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
+	// wait, so it bypasses the waker. So does a member of an exclusive group, whose start needs the epoch.
+	if !isMember && current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
 		st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff {
 		t.Waker.WakeForLeader(f.Name)
 		return now.Add(time.Second)
@@ -134,8 +138,12 @@ func (t *leaderTerm) sendScaleRequest(
 	replicasBefore := st.currentScale(f).DesiredReplicas
 	t.Log.Info("scaling", "fn", f.Name, "from", replicasBefore, "to", request.Replicas, "victims", request.Victims,
 		"reason", st.decision.Reason)
+	var confirmations []orchestrator.ScaleRequest
+	if st.turn.MayStart && request.Replicas > 0 {
+		confirmations = t.sleepConfirmations(f)
+	}
 	t.tasks.Go(func() {
-		scaled, err := t.Orchestrator.Scale(ctx, request)
+		scaled, err := t.scaleAfter(ctx, confirmations, request)
 		t.deliverResult(ctx, taskResult{
 			request: request, replicasBefore: replicasBefore, victims: victims, response: scaled, err: err,
 		})

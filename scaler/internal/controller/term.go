@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -34,6 +35,9 @@ type leaderTerm struct {
 	lastWorkerSpec []byte
 
 	inheritedKeepAwake bool // the previous leader kept every function awake
+	followsLeader      bool // an earlier leader has published a function table
+
+	groups decide.Groups
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from
@@ -206,6 +210,7 @@ func (t *leaderTerm) chooseEpoch(ctx context.Context, fencingToken uint64) uint6
 			tableExists = tableExists || digest.GetVersion().GetEpoch() > 0
 		}
 	}
+	t.followsLeader = tableExists || t.lastEpoch > 0
 	if tableExists {
 		t.inheritFromTable(ctx)
 	}

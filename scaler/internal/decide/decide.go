@@ -317,7 +317,8 @@ func (ev *Evaluator) LastActivityAt(name string) time.Time { return ev.needs[nam
 
 // NextToStart returns the functions to wake now so that the named one can run. The candidates are the
 // function and its transitive dependencies; those that are asleep and whose own dependencies are ready are
-// returned. The result is empty if there is nothing to wake yet.
+// returned. The result is empty if there is nothing to wake yet. It never has a member of an exclusive group,
+// because only the leading scaler knows whose turn it is.
 func (ev *Evaluator) NextToStart(name string) []string {
 	f, known := ev.byName[name]
 	if !known || f.HasInvalidConfig || f.ExternallyManaged || f.Paused {
@@ -331,7 +332,7 @@ func (ev *Evaluator) NextToStart(name string) []string {
 	for _, candidate := range candidates {
 		dep := ev.byName[candidate]
 		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 ||
-			dep.SchedulingFailure != "" ||
+			dep.SchedulingFailure != "" || dep.Spec.Group != nil ||
 			(dep.ExitedSuccessfully || dep.StoppedByUser) && candidate != name {
 			continue
 		}

@@ -142,6 +142,8 @@ type Replica struct {
 	PortReason     string
 	Phase          Phase
 	NotReadyReason string // for users; empty if there is none
+	// HasEnded is true for a replica that is still listed although all its processes have exited permanently.
+	HasEnded bool
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.

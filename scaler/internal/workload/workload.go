@@ -88,6 +88,7 @@ type Snapshot struct {
 	Synced          bool                 // a complete listing has been received
 	WatchConnected  bool                 // the orchestrator is being watched now
 	WatchGeneration int                  // how many times the watch has connected
+	GroupMembers    []string             // the sorted names of the functions in exclusive groups
 
 	pauses pauseState
 }
@@ -191,6 +192,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	}
 	s.addWorkerFunctions(snapshot.Functions)
 	snapshot.qualifyDependencies()
+	snapshot.checkGroups()
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
 	return snapshot

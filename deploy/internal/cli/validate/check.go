@@ -43,6 +43,7 @@ type Report struct {
 
 	functionNames  map[string]bool // names of the objects that are annotated as functions
 	functionByPort map[int]string  // the first function that claims each port of SlimFaas/Listen
+	declarations   []declaration   // in the order of the file
 	// missingFunctionWarnings has a warning for each set of SlimFaas annotations that lacks
 	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
 	// its pod template.
@@ -76,6 +77,7 @@ func CheckFile(content []byte) (*Report, error) {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
+			r.checkGroupDependencies()
 			// Passing r itself checks the functions against the Services of the same file.
 			r.Findings = append(r.Findings, r.ServiceBypassWarnings(r)...)
 			if !hasContent {
@@ -221,6 +223,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	}
 	spec, problems := function.Parse(strings.ToLower(name), annotations)
 	r.checkPortClaims(n.Line, name, spec.Listen)
+	r.declarations = append(r.declarations, declaration{n.Line, strings.ToLower(name), &spec})
 	addFindings(true, problems.Strings()...)
 	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
 }

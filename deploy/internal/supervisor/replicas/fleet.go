@@ -192,6 +192,14 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	return f.publisher.ScaleResponse(s.Function), err
 }
 
+// IsGroupMember reports whether the named function is in an exclusive group.
+func (f *Fleet) IsGroupMember(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w := f.workloads[name]
+	return w != nil && w.fn.Spec.Group != nil
+}
+
 // setDesiredReplicas scales a workload to n replicas. New ones take the lowest free indexes; chooseToStop picks those
 // to stop. f.mu must be held.
 func (f *Fleet) setDesiredReplicas(w *workload, n int, preferredToStop []string) {

@@ -49,6 +49,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 		Name: pod.Name, IncarnationID: instanceID(pod, status), Host: podAddress(pod), HasSharedAddress: pod.Spec.HostNetwork,
 		Ports: podPorts(pod, target.port), PortReason: target.portSource,
 		WasReady: wasReady || wasReadySinceStart(pod, status),
+		HasEnded: pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded,
 	}
 	switch {
 	case target.container == nil:

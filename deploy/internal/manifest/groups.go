@@ -1,0 +1,18 @@
+package manifest
+
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// NeededMembers returns the members of exclusive groups that the named function needs, among functions. It fails
+// if two of them are in one group.
+func NeededMembers(functions []Function, name string) (map[function.GroupID]string, error) {
+	return function.NeededMembers(name, func(name string) (namespace string, spec *function.Specification) {
+		if i := slices.IndexFunc(functions, func(f Function) bool { return f.Name == name }); i >= 0 {
+			return "", &functions[i].Spec
+		}
+		return "", nil
+	})
+}

@@ -1,0 +1,92 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+)
+
+// planTurns advances the exclusive groups, and returns what they require of each affected function.
+func (t *leaderTerm) planTurns(
+	now time.Time, workloads *workload.Snapshot, evaluator *decide.Evaluator, inputs []*decide.Function,
+	scaleDownBlocker string,
+) map[string]decide.Turn {
+	var members []decide.Member
+	for _, name := range workloads.GroupMembers {
+		f, st := workloads.Functions[name], t.states[name]
+		i, _ := slices.BinarySearchFunc(inputs, name, func(f *decide.Function, name string) int {
+			return strings.Compare(f.Name, name)
+		})
+		st.plannedRevision = st.currentScale(f).Revision
+		members = append(members, decide.Member{
+			Function: inputs[i], Namespace: f.Namespace, HasProcess: f.HasProcess(),
+			ScaleInFlight: st.scaleRequestInFlight || st.scaleOutcomeUnknown, Restarting: st.restart != nil,
+			FailsToStart: failsToStart(f), MustNotStop: f.NoScaleDownReason != "",
+		})
+	}
+	limits := decide.GroupLimits{
+		NoStart: !workloads.WatchConnected || !workloads.PausesKnown(), NoStop: scaleDownBlocker != "",
+	}
+	if t.followsLeader { // the previous leader's last start may not be visible yet
+		limits.NoStartBefore = t.startedAt.Add(decide.GroupSettleTime)
+	}
+	return t.groups.Plan(evaluator, members, limits)
+}
+
+// failsToStart reports whether the function's replica cannot be created or has crashed. Every driver uses the word
+// "crash" for the latter.
+func failsToStart(f *workload.Function) bool {
+	return f.ReplicaCreateError != "" || slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool {
+		return r.Unschedulable || strings.Contains(strings.ToLower(r.NotReadyReason), "crash")
+	})
+}
+
+// awaitsUnfinishedWork reports whether a drained member must keep running for work that its drain cannot see.
+func (t *leaderTerm) awaitsUnfinishedWork(now time.Time, st *functionState) bool {
+	deadline := t.drainDeadline(st)
+	return st.turn.HasUnfinishedWork && (deadline.IsZero() || now.Before(deadline))
+}
+
+// sleepConfirmations returns the requests that must succeed before a member of a group starts, one for each of the
+// other members. They change nothing. They make an agent confirm that the member is still at zero replicas, and
+// reject all later requests of previous leaders, whose starts could otherwise overlap with this one.
+func (t *leaderTerm) sleepConfirmations(starting *workload.Function) (requests []orchestrator.ScaleRequest) {
+	workloads := t.Workloads.Snapshot()
+	for _, name := range workloads.GroupMembers {
+		f, st := workloads.Functions[name], t.states[name]
+		if name == starting.Name || f.Namespace != starting.Namespace || f.Spec.Group.Name != starting.Spec.Group.Name ||
+			st == nil || st.decisionInput == nil || st.decisionInput.HasInvalidConfig || f.ExternallyManaged ||
+			f.RanToCompletion {
+			continue
+		}
+		// The revision must be the one on which the turn was granted, and not that of a newer snapshot.
+		requests = append(requests, orchestrator.ScaleRequest{Function: name, Epoch: t.epoch, IfRevision: st.plannedRevision})
+	}
+	return requests
+}
+
+// scaleAfter sends request once all confirmations have succeeded. It may be called from any goroutine.
+func (t *leaderTerm) scaleAfter(
+	ctx context.Context, confirmations []orchestrator.ScaleRequest, request orchestrator.ScaleRequest,
+) (orchestrator.ScaleResult, error) {
+	for _, confirmation := range confirmations {
+		_, err := t.Orchestrator.Scale(ctx, confirmation)
+		switch {
+		case errors.As(err, new(*orchestrator.ConflictError)): // not wrapped, because it describes another function
+			return orchestrator.ScaleResult{}, fmt.Errorf("%s of the same exclusive group has changed", confirmation.Function)
+		case err != nil && !errors.Is(err, orchestrator.ErrNotFound):
+			return orchestrator.ScaleResult{}, fmt.Errorf("confirming that %s is asleep: %w", confirmation.Function, err)
+		}
+	}
+	if len(confirmations) > 0 && !t.holdsLock() {
+		return orchestrator.ScaleResult{}, ErrNotLeading
+	}
+	return t.Orchestrator.Scale(ctx, request)
+}

@@ -1,0 +1,195 @@
+package decide_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// The simulation counts time in steps of one second.
+const (
+	simulatedDrainTimeout = 4
+	simulatedSteps        = 60 // during which calls arrive
+	// simulatedPassDelays is the number of steps that one turn loses because a pass sees only the previous step.
+	simulatedPassDelays = 4
+)
+
+// simulatedMember is a member with its replica and its callers.
+type simulatedMember struct {
+	decide.Function
+	startSteps, stopSteps int
+	callChance            float64
+	crashes               bool // it never becomes ready
+	hasProcess            bool
+	readyIn, endsIn       int
+	drainedFor            int   // 0 unless it is draining
+	busyFor               int   // remaining steps in which its idle check reports work
+	wasKept               bool  // its idle check prevented a stop in the previous step
+	waited                []int // for each waiting call, the steps that count toward the bound
+	running               []int // the remaining steps of each call in progress
+}
+
+// groupSimulation runs one group under a random schedule of calls, background work and leader changes.
+type groupSimulation struct {
+	*rand.Rand
+	now      time.Time
+	groups   decide.Groups
+	members  []*simulatedMember
+	bound    int // the documented longest wait
+	switches int
+}
+
+func newGroupSimulation(seed uint64) *groupSimulation {
+	s := &groupSimulation{Rand: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0)}
+	longestTurn, longestMaxWait := 0, 0
+	for i := range 2 + s.IntN(3) {
+		spec, minStay, maxWait := function.Default(), 1+s.IntN(4), 1+s.IntN(8)
+		spec.TimeoutSecondBeforeSetReplicasMin = 1 + s.IntN(30)
+		spec.Group = &function.Group{
+			Name: "gpu", MinStay: time.Duration(minStay) * time.Second, MaxWait: time.Duration(maxWait) * time.Second,
+		}
+		m := &simulatedMember{
+			Function:   decide.Function{Name: fmt.Sprint("m", i), Spec: &spec},
+			startSteps: 1 + s.IntN(6), stopSteps: 1 + s.IntN(3), crashes: s.IntN(20) == 0,
+			callChance: []float64{0.02, 0.2, 1}[s.IntN(3)],
+		}
+		s.members = append(s.members, m)
+		longestTurn = max(longestTurn, m.startSteps+minStay+simulatedDrainTimeout+m.stopSteps+simulatedPassDelays)
+		longestMaxWait = max(longestMaxWait, maxWait)
+	}
+	s.bound = longestMaxWait + len(s.members)*longestTurn
+	return s
+}
+
+// step runs one pass and one second. It returns an error if exclusion or the bound on waiting is violated.
+func (s *groupSimulation) step(hasArrivals bool) error {
+	s.now = s.now.Add(time.Second)
+	if hasArrivals && s.IntN(100) == 0 { // a new leader remembers nothing, so the bound starts again
+		s.groups = decide.Groups{}
+		for _, m := range s.members {
+			clear(m.waited)
+		}
+	}
+	var functions []*decide.Function
+	var members []decide.Member
+	isKeptByIdleCheck := false
+	for _, m := range s.members {
+		if hasArrivals && s.Float64() < m.callChance {
+			m.waited = append(m.waited, 0)
+		}
+		m.advance(s.now, s.Rand)
+		functions = append(functions, &m.Function)
+		members = append(members, decide.Member{
+			Function: &m.Function, HasProcess: m.hasProcess, FailsToStart: m.crashes, IsKeptByIdleCheck: m.wasKept,
+		})
+		isKeptByIdleCheck = isKeptByIdleCheck || m.wasKept
+	}
+	evaluator := decide.NewEvaluator(s.now, functions)
+	turns := s.groups.Plan(evaluator, members, decide.GroupLimits{})
+	decisions := make([]decide.Decision, len(s.members))
+	for i, m := range s.members {
+		decisions[i] = evaluator.Decide(&m.Function)
+		turns[m.Name].Apply(&m.Function, &decisions[i])
+	}
+	for i, m := range s.members {
+		if err := s.act(m, decisions[i]); err != nil {
+			return err
+		}
+		for j := range m.waited {
+			if !isKeptByIdleCheck {
+				m.waited[j]++
+			}
+		}
+		if len(m.waited) > 0 && !m.crashes && m.waited[0] > s.bound {
+			return fmt.Errorf("a call to %s has waited %ds, but the bound is %ds: %s",
+				m.Name, m.waited[0], s.bound, decisions[i].Reason)
+		}
+	}
+	return nil
+}
+
+// act carries out a decision, as the controller and the orchestrator would.
+func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
+	mustStop := d.Replicas < m.RequestedReplicas
+	m.wasKept = mustStop && m.busyFor > 0
+	switch {
+	case d.Replicas > m.RequestedReplicas:
+		for _, other := range s.members {
+			if other.hasProcess {
+				return fmt.Errorf("%s starts while %s runs", m.Name, other.Name)
+			}
+		}
+		m.RequestedReplicas, m.hasProcess, m.readyIn = d.Replicas, true, m.startSteps
+		m.DiscoveredOrStartedAt, m.UnreadySince = s.now, s.now
+		s.switches++
+	case !mustStop || m.wasKept:
+		m.drainedFor = 0
+	case len(m.running) > 0 && m.drainedFor < simulatedDrainTimeout:
+		m.drainedFor++
+	default:
+		m.RequestedReplicas, m.ReadyReplicas, m.drainedFor, m.running, m.endsIn = 0, 0, 0, nil, m.stopSteps
+	}
+	return nil
+}
+
+// advance lets one second pass for the member's replica and calls.
+func (m *simulatedMember) advance(now time.Time, random *rand.Rand) {
+	m.readyIn, m.endsIn, m.busyFor = m.readyIn-1, m.endsIn-1, m.busyFor-1
+	if m.endsIn == 0 {
+		m.hasProcess = false
+	}
+	if m.readyIn == 0 && m.RequestedReplicas > 0 && !m.crashes {
+		m.ReadyReplicas, m.ReadySince, m.UnreadySince = 1, now, time.Time{}
+	}
+	stillRunning := m.running[:0]
+	for _, steps := range m.running {
+		if steps > 1 {
+			stillRunning = append(stillRunning, steps-1)
+		}
+	}
+	m.running = stillRunning
+	if m.ReadyReplicas > 0 && m.drainedFor == 0 {
+		for range m.waited {
+			m.running = append(m.running, []int{1, 1, 2, 3, 1000}[random.IntN(5)]) // the last is a stream
+			if random.IntN(200) == 0 {
+				m.busyFor = random.IntN(30)
+			}
+		}
+		m.waited = nil
+	}
+	m.OpenCalls = decide.OpenCalls{InFlight: len(m.running), WaitingForReplica: len(m.waited)}
+	if m.OpenCalls.Any() {
+		m.LastKnownActivityAt = now
+	}
+}
+
+func (s *groupSimulation) hasWaitingCalls() bool {
+	for _, m := range s.members {
+		if len(m.waited) > 0 && !m.crashes {
+			return true
+		}
+	}
+	return false
+}
+
+func TestGroupsExcludeAndNeverStarve(t *testing.T) {
+	t.Parallel()
+	const schedules = 10_000
+	switches := 0
+	for seed := range uint64(schedules) {
+		s := newGroupSimulation(seed)
+		for step := 0; step < simulatedSteps || s.hasWaitingCalls(); step++ {
+			if err := s.step(step < simulatedSteps); err != nil {
+				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+			}
+		}
+		switches += s.switches
+	}
+	if switches < 3*schedules {
+		t.Errorf("only %d starts in %d schedules, so the simulation shows little", switches, schedules)
+	}
+}

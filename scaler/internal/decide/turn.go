@@ -1,0 +1,78 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// Turn is what the exclusive groups require of one function in one pass. The zero value requires nothing.
+type Turn struct {
+	// MayStart is true if the function is a member whose turn it is, and no replica of its group exists.
+	MayStart bool
+	// Holder names the member that keeps the function, or one of its dependencies, from running.
+	Holder string
+	// HasUnfinishedWork is true if the function is yielding, and async calls await their callback or functions that
+	// depend on it have calls in progress. It should run until those end or its drain times out.
+	HasUnfinishedWork bool
+
+	group            string // empty if the function is not a member itself
+	yieldsTo         string // the member for which it must stop
+	holderCannotStop bool
+	awaitedMembers   []string // dependencies that are yielding or not ready
+	reevaluateAt     time.Time
+}
+
+// withDependency returns t, the Turn of a function that depends on the member m, adjusted to m's Turn.
+func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
+	t.Holder = cmp.Or(t.Holder, memberTurn.Holder)
+	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
+	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
+		!m.isStartOverdue(now)
+	if isAbsent || memberTurn.yieldsTo != "" && !m.IsKeptByIdleCheck {
+		t.awaitedMembers = append(t.awaitedMembers, m.Name)
+	}
+	return t
+}
+
+// Apply restricts d, the decision that f would get if there were no groups.
+func (t Turn) Apply(f *Function, d *Decision) {
+	for _, name := range t.awaitedMembers {
+		if f.RequestedReplicas > 0 && !slices.Contains(d.DepsBlockingCalls, name) {
+			d.DepsBlockingCalls = append(d.DepsBlockingCalls, name)
+		}
+	}
+	if t.group == "" || f.HasInvalidConfig || f.ExternallyManaged || f.Paused {
+		return
+	}
+	d.ReevaluateAt = earliest(d.ReevaluateAt, t.reevaluateAt)
+	group := "the exclusive group " + t.group
+	switch {
+	case t.MayStart && f.ExitedSuccessfully:
+		d.Replicas, d.Kind, d.Reason = 1, ScaleUp, "it is its turn in "+group
+	case t.yieldsTo != "":
+		d.Replicas, d.Kind, d.Reason = 0, IdleScaleDown, "it is handing over "+group+" to "+t.yieldsTo
+		d.WhatWouldChangeIt = "starts again on its next turn"
+	case f.RequestedReplicas == 0 && d.Replicas > 0 && !t.MayStart:
+		d.Replicas, d.Kind = 0, NoChange
+		d.Reason, d.WhatWouldChangeIt = "it is waiting for "+group+" to become free", "starts when its turn comes"
+		if t.Holder != "" {
+			d.Reason = "it is waiting for its turn; " + t.Holder + " holds " + group
+			d.WhatWouldChangeIt = "starts when its turn comes, after " + t.Holder + " has stopped"
+		}
+	case d.Reason == function.ReasonAsleep && t.Holder != "":
+		d.Reason += "; " + t.Holder + " holds " + group
+	case d.Replicas > 1:
+		d.Replicas = 1
+		d.Warnings = append(d.Warnings, "it is limited to one replica, because it is in "+group)
+		if f.RequestedReplicas > 1 {
+			d.Kind, d.Reason = ManualOverride, "only one replica may run in "+group
+		}
+	}
+	if t.holderCannotStop {
+		d.Warnings = append(d.Warnings, "SlimFaas cannot stop "+t.Holder+", which holds "+group+
+			"; run `slimfaas explain "+t.Holder+"` to see why")
+	}
+}

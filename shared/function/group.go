@@ -1,0 +1,111 @@
+package function
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Annotations of exclusive groups, of which at most one member runs at a time. See Group.
+const (
+	AnnotationExclusiveGroup   = "SlimFaas/ExclusiveGroup"
+	AnnotationExclusiveMinStay = "SlimFaas/ExclusiveMinStay"
+	AnnotationExclusiveMaxWait = "SlimFaas/ExclusiveMaxWait"
+)
+
+// The defaults leave time for a drain, a stop and a start within the default timeout of a sync call.
+const (
+	defaultMinStay = 10 * time.Second
+	defaultMaxWait = 20 * time.Second
+)
+
+// Group is a function's membership in an exclusive group.
+type Group struct {
+	// Name identifies the group within the function's namespace.
+	Name string `json:"Name"`
+	// MinStay is how long the function keeps the group once it is ready, even if other members are waiting.
+	MinStay time.Duration `json:"MinStay"`
+	// MaxWait is how long the function waits before the running member must stop taking new calls.
+	MaxWait time.Duration `json:"MaxWait"`
+}
+
+// readGroup reads the annotations of an exclusive group, and reports the settings in spec that contradict them.
+// It returns nil if the function is in no group.
+func (a annotationSet) readGroup(spec *Specification) *Group {
+	minStay, maxWait := a.readDuration(AnnotationExclusiveMinStay), a.readDuration(AnnotationExclusiveMaxWait)
+	name, ok := a.text(AnnotationExclusiveGroup)
+	if !ok {
+		if minStay > 0 || maxWait > 0 {
+			a.diag.addWarning("%s and %s have no effect without %s",
+				AnnotationExclusiveMinStay, AnnotationExclusiveMaxWait, AnnotationExclusiveGroup)
+		}
+		return nil
+	}
+	if !ValidName(name) {
+		a.diag.addProblem(AnnotationExclusiveGroup, name, "one name of lowercase letters, digits, '_', '.' and '-', "+
+			"such as gpu0")
+		return nil
+	}
+	refuse := func(key, value, expected, reason string) {
+		a.diag.addProblem(key, value, "%s in an exclusive group (%s), because %s", expected, AnnotationExclusiveGroup, reason)
+	}
+	const oneReplica = "only one replica of the group may run"
+	if mode, _ := a.text(AnnotationSleepMode); strings.EqualFold(mode, "pause") {
+		refuse(AnnotationSleepMode, mode, "stop", "a paused container keeps its memory and devices")
+	}
+	if spec.ReplicasMin > 0 {
+		refuse(AnnotationReplicasMin, strconv.Itoa(spec.ReplicasMin), "0", "each member must stop for the others")
+	}
+	if spec.ReplicasAtStart > 1 {
+		refuse(AnnotationReplicasAtStart, strconv.Itoa(spec.ReplicasAtStart), "1", oneReplica)
+	}
+	switch scale := spec.Scale; {
+	case scale == nil:
+	case scale.ReplicaMax != nil && *scale.ReplicaMax > 1:
+		refuse(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "1", oneReplica)
+	case scale.ReplicaMax == nil && (scale.Target != nil || len(scale.Triggers) > 0):
+		refuse(AnnotationScale+".ReplicaMax", "", "1", oneReplica)
+	}
+	return &Group{Name: name, MinStay: cmp.Or(minStay, defaultMinStay), MaxWait: cmp.Or(maxWait, defaultMaxWait)}
+}
+
+// GroupID identifies an exclusive group.
+type GroupID struct{ Namespace, Name string }
+
+// NeededMembers returns the member of each exclusive group that must run for the named function to work: the
+// function itself, or one of its direct or indirect dependencies. It fails if the function needs two members of
+// one group. lookup returns a function's namespace and specification, which is nil if the name is unknown.
+func NeededMembers(
+	name string, lookup func(name string) (namespace string, spec *Specification),
+) (map[GroupID]string, error) {
+	var members map[GroupID]string
+	needed := []string{name}
+	for i := 0; i < len(needed); i++ {
+		namespace, spec := lookup(needed[i])
+		if spec == nil {
+			continue
+		}
+		for _, dependency := range spec.DependsOn {
+			if !slices.Contains(needed, dependency) {
+				needed = append(needed, dependency)
+			}
+		}
+		if spec.Group == nil {
+			continue
+		}
+		id := GroupID{namespace, spec.Group.Name}
+		if other, found := members[id]; found {
+			return nil, fmt.Errorf("%s: %s and %s would have to run at the same time, but both are in the exclusive "+
+				"group %s; remove a dependency, or take one of them out of the group",
+				AnnotationDependsOn, other, needed[i], id.Name)
+		}
+		if members == nil {
+			members = map[GroupID]string{}
+		}
+		members[id] = needed[i]
+	}
+	return members, nil
+}

@@ -1,0 +1,57 @@
+package function
+
+import (
+	"maps"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestParseGroup(t *testing.T) {
+	t.Parallel()
+	spec, problems := Parse("f", map[string]string{AnnotationExclusiveGroup: "gpu0", AnnotationExclusiveMaxWait: "2m"})
+	if want := (Group{"gpu0", 10 * time.Second, 2 * time.Minute}); len(problems) > 0 || *spec.Group != want {
+		t.Errorf("got %+v, %v", spec.Group, problems)
+	}
+	if warnings := Warnings("f", map[string]string{AnnotationExclusiveMinStay: "5s"}); len(warnings) != 1 {
+		t.Errorf("a minimum stay without a group: %q", warnings)
+	}
+}
+
+func TestGroupRefusesContradictorySettings(t *testing.T) {
+	t.Parallel()
+	for _, setting := range [][2]string{
+		{AnnotationSleepMode, "Pause"}, {AnnotationReplicasMin, "1"}, {AnnotationReplicasAtStart, "2"},
+		{AnnotationScale, `{"ReplicaMax": 2}`}, {AnnotationScale, `{"Target": {"Concurrency": 5}}`},
+		{AnnotationExclusiveGroup, "gpu0,gpu1"}, {AnnotationExclusiveMinStay, "0s"}, {AnnotationExclusiveMaxWait, "soon"},
+	} {
+		annotations := map[string]string{AnnotationExclusiveGroup: "gpu0"}
+		annotations[setting[0]] = setting[1]
+		if _, problems := Parse("f", annotations); len(problems) == 0 || !strings.HasPrefix(problems[0].Key, setting[0]) {
+			t.Errorf("%q: got %v", setting, problems)
+		}
+	}
+}
+
+func TestNeededMembers(t *testing.T) {
+	t.Parallel()
+	gpu := &Group{Name: "gpu"}
+	specs := map[string]*Specification{
+		"llm": {Group: gpu, DependsOn: []string{"chat", "unknown"}}, "tts": {Group: gpu}, "tts.other": {Group: gpu},
+		"chat": {DependsOn: []string{"llm", "tts.other"}}, "voice": {DependsOn: []string{"chat", "tts"}},
+		"agent": {Group: gpu, DependsOn: []string{"chat"}},
+	}
+	lookup := func(name string) (string, *Specification) {
+		_, namespace, _ := strings.Cut(name, ".")
+		return namespace, specs[name]
+	}
+	members, err := NeededMembers("chat", lookup)
+	if want := (map[GroupID]string{{"", "gpu"}: "llm", {"other", "gpu"}: "tts.other"}); !maps.Equal(members, want) {
+		t.Errorf("got %v, %v", members, err)
+	}
+	for name, want := range map[string]string{"voice": "tts and llm", "agent": "agent and llm"} {
+		if _, err := NeededMembers(name, lookup); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
