@@ -48,6 +48,7 @@ func TestCompose(t *testing.T) {
 		{"Wake", testWakeLatency},
 		{"Replaced", testOperatorRestart},
 		{"Streams", testWebSocketKeepsAwake},
+		{"Groups", testExclusiveGroup},
 		{"Jobs", testJobsExample},
 		{"Stored", testOldStateFiles},
 		{"Deaths", testComponentCrashes},

@@ -16,3 +16,15 @@ func NeededMembers(functions []Function, name string) (map[function.GroupID]stri
 		return "", nil
 	})
 }
+
+// checkGroupDependencies adds each function that needs two members of one exclusive group to m.Broken.
+func (b *manifestBuilder) checkGroupDependencies(m *Manifest, functions *node) {
+	if !slices.ContainsFunc(m.Functions, func(f Function) bool { return f.Spec.Group != nil }) {
+		return
+	}
+	for _, f := range m.Functions {
+		if _, err := NeededMembers(m.Functions, f.Name); err != nil {
+			m.Broken = append(m.Broken, b.problemAt(functions.get(f.Name), "functions."+f.Name, err.Error()))
+		}
+	}
+}

@@ -150,6 +150,7 @@ func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
 		}
 	}
 	b.checkPorts(m, tree)
+	b.checkGroupDependencies(m, tree.get("functions"))
 	return m
 }
 

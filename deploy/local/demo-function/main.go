@@ -46,6 +46,11 @@ func run() error {
 			return err
 		}
 	}
+	if path := os.Getenv("LOCK_FILE"); path != "" {
+		if err := lockUntilExit(path); err != nil {
+			return err
+		}
+	}
 	startedAt := time.Now()
 	port := os.Getenv("PORT")
 	if port == "" {

@@ -185,7 +185,7 @@ func TestRestartedHolderKeepsItsTurn(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		fx.call("a")
 		fx.edges[0].addWaitingCalls("b", 1)
-		if refusal, err := fx.scalerController.Restart(t.Context(), "a"); refusal != "" || err != nil {
+		if refusal, err := fx.scalerController.Restart(fx.t.Context(), "a"); refusal != "" || err != nil {
 			t.Fatal(refusal, err)
 		}
 		fx.waitUntil("b starts", time.Minute, fx.isRequested("b"))

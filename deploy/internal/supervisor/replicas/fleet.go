@@ -150,6 +150,7 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 		f.publish(w)
 	case len(w.fn.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
 	case f.opts.IsPaused != nil && f.opts.IsPaused(w.fn.Name): // the scaler starts it, once it is resumed
+	case w.fn.Spec.Group != nil: // only the scaler knows whose turn it is
 	case w.fn.Spec.ReplicasMin > 0:
 		f.setDesiredReplicas(w, w.fn.Spec.ReplicasMin, nil)
 	}
