@@ -32,6 +32,15 @@ type explanation struct {
 	Command string   `json:"Command"`
 	Images  []string `json:"Images"`
 
+	// IdleCheck is nil if the function has none. Busy means that a result keeps the function awake, and Pending
+	// that there is no result yet.
+	IdleCheck *struct {
+		Rule    string   `json:"Rule"`
+		Busy    bool     `json:"Busy"`
+		Pending bool     `json:"Pending"`
+		Results []string `json:"Results"`
+	} `json:"IdleCheck"`
+
 	Pause *struct {
 		ReplicasStopped bool `json:"Stopped"`
 	} `json:"Pause"` // nil if the function is not paused

@@ -101,6 +101,9 @@ func (result *explanation) describeNext(listedState string) string {
 	next, minReplicas := result.ChangeCondition, result.Activity.MinReplicas
 	if sleepsIn := formatSleepsIn(result.sleepsInMs(), 0); sleepsIn != "" {
 		next = sleepsIn + " unless it is called"
+		if result.IdleCheck != nil {
+			next += " or busy"
+		}
 	}
 	if result.Reason == function.ReasonIdle && minReplicas > 0 && result.Replicas.Desired <= minReplicas {
 		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
@@ -118,6 +121,10 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	rows.add("Image", result.Images...)
 	if seconds := result.Activity.IdleTimeoutSeconds; seconds != nil {
 		rows.add("Idle timeout", formatDuration(time.Duration(*seconds)*time.Second))
+	}
+	if check := result.IdleCheck; check != nil {
+		rows.add("Idle check", check.Rule)
+		rows.add("Last result", check.Results...)
 	}
 	rows.add("Min replicas", strconv.Itoa(result.Activity.MinReplicas))
 	rows.add("Depends on", cmp.Or(strings.Join(result.Activity.DependsOn, ", "), "none"))

@@ -23,36 +23,44 @@ const (
 	// sleepConfirmTimeout is how long the command waits for the function's calls to end. A wake request keeps
 	// a function awake for 3 s, so the timeout is longer than that.
 	sleepConfirmTimeout = 4 * time.Second
+	// idleCheckConfirmTimeout replaces sleepConfirmTimeout while an idle check is running.
+	idleCheckConfirmTimeout = 9 * time.Second
 	// explainPollInterval is how often the sleep and pause commands check their progress at /explain.
 	explainPollInterval = 100 * time.Millisecond
 )
 
 func (cs commandSet) sleepCommand() *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	command := &cobra.Command{
 		Use:   "sleep FUNCTION",
 		Short: "Scale a function to zero until its next call",
 		Long: `Scale a function to zero now, without waiting for its idle timeout. The next call wakes it.
 
 Running calls are never interrupted. If calls, streams, a schedule or another function keep the function awake,
-the command reports that.`,
-		Example:           "  slimfaas sleep api",
+the command reports that. It also does if the function's idle check (SlimFaas/IdleCheck) says that it is busy.`,
+		Example: `  slimfaas sleep api
+  slimfaas sleep notebook --force`,
 		Aliases:           []string{"stop"},
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				return e.putToSleep(ctx, c.OutOrStdout(), args[0])
+				return e.putToSleep(ctx, c.OutOrStdout(), args[0], force)
 			})
 		},
 	}
+	command.Flags().BoolVar(&force, "force", false, "skip the idle check, and stop the function even if it is busy")
+	return command
 }
 
 // putToSleep requests zero replicas and reports the outcome.
-func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error {
+func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string, force bool) error {
 	var state sleepState
-	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{
-		"Replicas": 0, "ForSeconds": zeroReplicasTTLSeconds,
-	}, &state)
+	request := map[string]any{"Replicas": 0, "ForSeconds": zeroReplicasTTLSeconds}
+	if force { // older edges reject the field
+		request["Force"] = true
+	}
+	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), request, &state)
 	switch {
 	case isNotFound(err):
 		return e.diagnoseFunctionNotFound(ctx, name)
@@ -60,7 +68,7 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 		return err
 	}
 	requestedAt := time.Now()
-	for !state.isOutcomeFinal() && time.Since(requestedAt) < sleepConfirmTimeout {
+	for !state.isOutcomeFinal() && time.Since(requestedAt) < state.confirmTimeout() {
 		if !notify.Sleep(ctx, explainPollInterval) {
 			return ctx.Err()
 		}
@@ -87,12 +95,25 @@ const zeroRequestedReasonPrefix = "an operator asked for 0"
 
 func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.DecidedReplicas > 0 }
 
+// isCheckingIdle reports whether the scaler is waiting for the result of an idle check.
+func (s *sleepState) isCheckingIdle() bool {
+	return s.IdleCheck != nil && (s.IdleCheck.Pending || !s.staysAwake() && len(s.IdleCheck.Results) > 0)
+}
+
+// confirmTimeout returns how long the command waits for a final outcome.
+func (s *sleepState) confirmTimeout() time.Duration {
+	if s.isCheckingIdle() {
+		return idleCheckConfirmTimeout
+	}
+	return sleepConfirmTimeout
+}
+
 // isOutcomeFinal reports whether further waiting cannot change the outcome. The outcome is still open in two cases:
 // running calls delay the request for zero replicas, or the scaler is waiting for the edges to confirm that
 // the replicas are idle, during which a new call would keep the function awake.
 func (s *sleepState) isOutcomeFinal() bool {
 	if s.staysAwake() {
-		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix)
+		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix) && !s.isCheckingIdle()
 	}
 	return len(s.WaitingFor) == 0
 }
@@ -132,6 +153,9 @@ func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) 
 		fmt.Fprintf(out, "%s may stay awake: the request is recorded, but no scaler has confirmed it\n", name)
 	case s.staysAwake():
 		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
+		if s.IdleCheck != nil && s.IdleCheck.Busy {
+			fmt.Fprintln(out, "Use --force to stop it anyway.")
+		}
 		if !s.isOutcomeFinal() && remaining >= time.Second {
 			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle timeout.\n",
 				formatDuration(remaining))

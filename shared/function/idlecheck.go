@@ -32,6 +32,10 @@ const (
 	maxCPUPercent                   = 100_000
 )
 
+// CPUBelowWarning is the warning for a Kubernetes workload whose idle check has cpuBelow.
+const CPUBelowWarning = AnnotationIdleCheck + ".cpuBelow is not supported on Kubernetes, so the function stays " +
+	"awake: remove it, and check a path instead"
+
 // hiddenValue replaces a value that may contain a credential in a problem.
 const hiddenValue = "(hidden)"
 
@@ -61,7 +65,8 @@ func (a annotationSet) readIdleCheck() *IdleCheck {
 	usesHTTP := check.Port > 0 || len(check.Headers) > 0 || check.Contains != "" || check.NotContains != ""
 	switch {
 	case check.Path != "" && !isRequestPath(check.Path):
-		s.reportInvalid("path", check.Path, "a path that starts with /")
+		withoutQuery, _, _ := strings.Cut(check.Path, "?")
+		s.reportInvalid("path", withoutQuery, "a path that starts with / and has no spaces")
 	case check.Path == "" && usesHTTP:
 		s.reportInvalid("path", nil, "a path, because port, headers, contains and notContains apply to its request")
 	case check.Path == "" && s.fields["cpuBelow"] == nil:
@@ -77,6 +82,10 @@ func hideHeaderValues(problems Problems) {
 	for i, p := range problems {
 		if p.Key == AnnotationIdleCheck || strings.HasPrefix(p.Key, AnnotationIdleCheck+".headers") {
 			problems[i].Value = hiddenValue
+		}
+		// An invalid name may be a whole header line.
+		if name, ok := strings.CutPrefix(p.Key, AnnotationIdleCheck+".headers."); ok && !isValidHeaderName(name) {
+			problems[i].Key = AnnotationIdleCheck + ".headers"
 		}
 	}
 }

@@ -122,6 +122,7 @@ func New(o Options) *Server {
 	}
 	if o.Consumers != nil {
 		mux.HandleFunc("GET "+wire.LocalPathUsage, s.handleUsage)
+		mux.HandleFunc("GET "+wire.LocalPathCPUTime, s.handleCPUTime)
 	}
 	if o.Restart != nil {
 		mux.HandleFunc("POST "+wire.LocalPathRestart, newMutationHandler(s, func(

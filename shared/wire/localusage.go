@@ -1,5 +1,7 @@
 package wire
 
+import "time"
+
 // LocalPathUsage is the route on which an agent (the process that runs the replicas on one machine) reports
 // their resource usage: GET → LocalUsage. Agents of earlier releases respond with 404.
 const LocalPathUsage = "/v1/usage"
@@ -17,4 +19,16 @@ type LocalResources struct {
 	Memory      int64   `json:"memory"`                // in bytes
 	Cores       float64 `json:"cores"`                 // mean since the previous measurement; negative if unknown
 	KeepsMemory bool    `json:"keepsMemory,omitempty"` // a sleeping replica is suspended, and so keeps its memory
+}
+
+// LocalPathCPUTime is the route on which an agent reports the CPU time of one ready replica:
+// GET ?function=NAME&instance=ID → LocalCPUTime. An agent that cannot measure it responds with 501, and one of an
+// earlier release with 404.
+const LocalPathCPUTime = "/v1/cpu-time"
+
+// LocalCPUTime is the CPU time that a replica had used at one moment.
+type LocalCPUTime struct {
+	At    time.Time     `json:"at,omitzero"`
+	Used  time.Duration `json:"used"`
+	Error string        `json:"error,omitempty"` // why there is no reading
 }

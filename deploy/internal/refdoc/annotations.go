@@ -52,6 +52,9 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	if value != "" {
 		annotations[name] = value
 	}
+	if name == function.AnnotationIdleCheck && value != "" { // the other fields are invalid without a path
+		annotations[name] = strings.Replace(`{"path": "/status", `+value[1:], ", }", "}", 1)
+	}
 	spec, problems := function.Parse("shop", annotations)
 	if warnings := function.Warnings("shop", annotations); len(problems)+len(warnings) > 0 {
 		return nil, fmt.Errorf("%s: %s is invalid: %v %v", name, value, []function.Problem(problems), warnings)
@@ -61,7 +64,7 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	} {
 		retries.OwnTimeouts, retries.OwnStatuses = false, false // these only record that a value was written
 	}
-	return string(function.Encode(spec)), nil
+	return []any{string(function.Encode(spec)), spec.IdleCheck}, nil // the encoding leaves out the idle check
 }
 
 func parseJobAnnotation(name, value string) (any, error) {

@@ -108,6 +108,22 @@ sections:
         description: >-
           Like `NoWakePaths`, for requests whose `User-Agent` contains one of these texts. With `=200`, a GET or HEAD gets 200
           and the header `SlimFaas-Asleep: true` while the function is asleep and healthy, which suits uptime monitors.
+      - name: SlimFaas/IdleCheck
+        type: JSON
+        unset: replicas are stopped without asking
+        example: '{"path": "/api/status", "contains": "\"active\":0"}'
+        description: >-
+          A check that a replica must pass before it is stopped, for applications that work without an open request. It
+          needs `path`, `cpuBelow` or both. See [Idle checks](../guides/idle-checks.md).
+        fields:
+          - {name: path, type: path, description: "The path to request with GET. Only a complete 2xx response of at most 64 KiB can mean idle, and redirects are not followed."}
+          - {name: port, type: port, unset: the function's port, description: The port to send the request to. It must belong to the replica.}
+          - {name: headers, type: object, description: Headers to send with the request. Their values are never shown or logged.}
+          - {name: contains, type: string, description: The replica is busy unless the response body contains this text.}
+          - {name: notContains, type: string, description: The replica is busy if the response body contains this text.}
+          - {name: timeoutSeconds, type: duration, default: "5", description: "The timeout of the request, at most 60 seconds."}
+          - {name: cpuBelow, type: string, description: "The replica is busy unless its CPU usage is below this percentage of one core, such as `5%`. It works with Docker, and under `slimfaas up` on Linux. Elsewhere the function stays awake."}
+          - {name: maxDelay, type: duration, default: 1h, description: How long a check that keeps failing counts as busy. It does not limit a check that says busy.}
       - name: SlimFaas/StreamIdleTimeout
         type: duration
         unset: an open stream keeps the function awake

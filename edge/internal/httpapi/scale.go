@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -21,6 +22,7 @@ import (
 type scaleRequest struct {
 	Replicas   *int32 `json:"Replicas"`
 	ForSeconds *int64 `json:"ForSeconds"`
+	Force      bool   `json:"Force"` // stop replicas without waiting for their idle check
 }
 
 // serveScale serves PUT /scale/{function}. It stores the requested replica count in the queue, and responds
@@ -34,7 +36,8 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 		refusePaused(w, f)
 		return
 	}
-	replicas, duration, err := parseScaleRequest(r, f, o.MaxReplicas)
+	var request scaleRequest
+	replicas, duration, err := request.parse(r, f, o.MaxReplicas)
 	if err != nil {
 		Refuse(w, validate.Refusal{
 			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error(),
@@ -62,7 +65,11 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 				"The queue did not confirm the change. It is safe to repeat the request."))
 		return
 	}
-	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration)
+	if request.Force && !o.applyOverrides(ctx, w, hold.ForceOp(f.Name(), replicas, duration)) {
+		return
+	}
+	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration,
+		"force", request.Force)
 	response, err := o.requestExplanation(r.Context(), f.Name())
 	if err != nil || !response.GetFound() { // not a failure: the request is stored, and a scaler will apply it
 		o.Log.Warn("explain request to the scaler failed", "fn", f.Name(), "err", err)
@@ -72,19 +79,18 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	writeRawJSON(w, response.GetJson())
 }
 
-// parseScaleRequest reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
+// parse reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
 // ReplicaMax.
-func parseScaleRequest(
+func (request *scaleRequest) parse(
 	r *http.Request, f *replica.Function, maxReplicas int,
 ) (replicas int32, duration time.Duration, err error) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBodyBytes+1))
 	if err != nil || len(body) > maxScaleBodyBytes {
 		return 0, 0, fmt.Errorf("the body must be a JSON object of at most %d bytes", maxScaleBodyBytes)
 	}
-	var request scaleRequest
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&request); err != nil {
+	if err := decoder.Decode(request); err != nil {
 		return 0, 0, fmt.Errorf("the body must be like {\"Replicas\":2,\"ForSeconds\":60}: %w", err)
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {

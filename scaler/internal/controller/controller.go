@@ -96,7 +96,7 @@ type Triggers interface {
 	Readings(now time.Time, function string, rules *function.Scale) []scale.TriggerReading
 }
 
-// Options configure a Controller. All are required except MayHaveQueuedCalls.
+// Options configure a Controller. All are required except MayHaveQueuedCalls and IdleChecker.
 type Options struct {
 	Name         string // of this scaler
 	Orchestrator orchestrator.Orchestrator
@@ -108,6 +108,7 @@ type Options struct {
 	Queue        Queue
 	Waker        Waker
 	Triggers     Triggers
+	IdleChecker  IdleChecker
 	// MayHaveQueuedCalls is signalled every demandInterval unless the queue is known to be empty. If it is nil,
 	// demand is always polled at that interval.
 	MayHaveQueuedCalls <-chan struct{}
@@ -154,6 +155,9 @@ func (c *counters) recordPass(elapsed time.Duration) {
 
 // New returns a controller that is not leading yet.
 func New(options Options) *Controller {
+	if options.IdleChecker == nil {
+		options.IdleChecker = defaultIdleChecker(options.Orchestrator)
+	}
 	return &Controller{
 		Options: options, demandChanged: notify.NewSignal(), queueStateChanged: notify.NewSignal(),
 		leaderTasks:      make(chan leaderTask),

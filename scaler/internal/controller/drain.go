@@ -45,9 +45,9 @@ func (t *leaderTerm) advanceDrain(
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
 		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.DesiredReplicas,
-		Replicas:       t.drainCandidates(f, st, currentScale),
-		StopsByOrdinal: f.Kind == "StatefulSet",
-		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
+		Replicas:       t.drainCandidates(now, f, st, currentScale),
+		StopsByOrdinal: f.Kind == "StatefulSet", NeedsIdleCheck: st.awaitsIdleChecks(),
+		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
@@ -98,7 +98,7 @@ func (t *leaderTerm) drainDeadline(st *functionState) time.Time {
 // drainCandidates returns the replicas that exist and were not asked to stop. The list is needed only
 // for a shrink, and is nil otherwise.
 func (t *leaderTerm) drainCandidates(
-	f *workload.Function, st *functionState, currentScale orchestrator.ScaleResult,
+	now time.Time, f *workload.Function, st *functionState, currentScale orchestrator.ScaleResult,
 ) []drain.Replica {
 	if st.decision.Replicas >= currentScale.DesiredReplicas {
 		return nil
@@ -114,6 +114,7 @@ func (t *leaderTerm) drainCandidates(
 		candidates = append(candidates, drain.Replica{
 			Victim: victim, Routable: publisher.IsRoutable(r), OpenCalls: openCalls[r.Name],
 			IsBeingReplaced: st.restart.isOldReplica(victim),
+			MayBeWorking:    st.mayBeWorking(now, victim), IdlePassedAt: st.idlePassedAt(now, victim),
 		})
 	}
 	return candidates

@@ -30,6 +30,8 @@ type Explanation struct {
 	Restarting bool `json:"Restarting,omitempty"`
 	// Pause is set while an operator holds the function at zero replicas.
 	Pause *Pause `json:"Pause,omitempty"`
+	// IdleCheck is set if the function has SlimFaas/IdleCheck.
+	IdleCheck *IdleCheckStatus `json:"IdleCheck,omitempty"`
 	// ScaledBy names what scales the function instead of SlimFaas, if anything.
 	ScaledBy string `json:"ScaledBy,omitempty"`
 	// Scaling is set while a function with a scaling target or metric triggers is awake, and SlimFaas alone
@@ -150,6 +152,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			"so they are treated as external callers and cannot call private functions")
 	}
 	t.explainPorts(e, now, f)
+	e.IdleCheck, e.Warnings = st.explainIdleCheck(f), append(e.Warnings, t.idleCheckWarnings(f)...)
 	if f.NoScaleDownReason != "" {
 		e.Warnings = append(e.Warnings, f.NoScaleDownReason)
 	}

@@ -127,6 +127,9 @@ func newQueueState(snapshot queueSnapshot) queueState {
 			Replicas: int(override.GetReplicas()), ExpiresAt: toLocal(override.GetUntilUnixMs()),
 		}
 	}
+	for _, name := range hold.ForcedFunctions(snapshot.response.GetOverrides()) {
+		state.overrides[name].Force = true
+	}
 	// A request to keep every function awake is stored as a special override.
 	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
 		state.keepAwake = &keepAwakeRequest{

@@ -42,7 +42,8 @@ type functionState struct {
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
 	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax
 	lastCappedAt        time.Time      // time of the last pass if ReplicaMax applied in it, else zero
-	restart             *restart       // nil unless a restart is in progress
+	idleChecks          idleChecks
+	restart             *restart // nil unless a restart is in progress
 	decision            decide.Decision
 	decisionInput       *decide.Function
 	refusingReplicas    []string // ready replicas that refuse the edges' connections
@@ -85,7 +86,9 @@ func (t *leaderTerm) reconcile(
 		if st.decision.Kind == decide.ManualOverride && st.decision.Replicas == 0 {
 			st.forcedToSleepAt = now
 		}
+		st.applyIdleCheck(evaluator)
 		st.applyRestart(now, fn)
+		t.logIdleHold(fn, st)
 		nextPassAt = earliestAfter(nextPassAt, st.decision.ReevaluateAt, now)
 		action := t.advanceDrain(now, fn, st, scaleDownBlocker)
 		if scaleDownBlocker != "" && st.waitingFor == scaleDownBlocker {
@@ -102,11 +105,13 @@ func (t *leaderTerm) reconcile(
 			// The list of live edges is part of the queue's state.
 			refreshQueueState = true
 		case drain.Stop:
+			t.logUnconfirmedStops(fn, st)
 			t.requestScaleDown(ctx, fn, st)
 		case drain.Wait:
 			nextPassAt = earliestAfter(nextPassAt, t.drainDeadline(st), now)
 			nextPassAt = earliestAfter(nextPassAt, t.planScaleUp(ctx, now, fn, st), now)
 		}
+		nextPassAt = earliestAfter(nextPassAt, t.startIdleChecks(ctx, now, fn, st), now)
 		metrics = append(metrics, FunctionMetrics{
 			Function: input.Name, Current: input.RequestedReplicas, Desired: st.decision.Replicas, Ready: input.ReadyReplicas,
 			UnreadySince: input.UnreadySince,
@@ -184,6 +189,8 @@ func (t *leaderTerm) decisionInputs(
 		input.Paused = paused
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
 		input.KeepAwakeStage = keepAwakeStage
+		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck
+		input.StopsByOrdinal = fn.Kind == "StatefulSet"
 		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
 			input.RequestedReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)

@@ -83,7 +83,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	) bool {
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
-	newRecord.Warnings = slices.Concat(inputs.portFailures, f.Warnings)
+	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.KeepAwake = inputs.keepAwakeStatus

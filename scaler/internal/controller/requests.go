@@ -37,6 +37,7 @@ type taskResult struct {
 	response       orchestrator.ScaleResult
 	err            error
 	savedActivity  map[string]time.Time // set instead of the other fields when activity was saved
+	idleCheck      *idleCheckReport     // set instead of the other fields when an idle check has ended
 }
 
 // planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
@@ -165,6 +166,10 @@ func (t *leaderTerm) handlePendingResults() {
 
 // handleResult records the outcome of a request.
 func (t *leaderTerm) handleResult(result taskResult) {
+	if result.idleCheck != nil {
+		t.handleIdleCheck(result.idleCheck)
+		return
+	}
 	if result.savedActivity != nil {
 		for name, activeAt := range result.savedActivity {
 			if activeAt.After(t.savedActivity[name]) {

@@ -33,6 +33,8 @@ type leaderTerm struct {
 	// to an edge to serve it) have all disconnected. Records with an equal specification share its memory.
 	lastWorkerSpec []byte
 
+	idleChecksInFlight int
+
 	inheritedKeepAwake bool // the previous leader kept every function awake
 }
 

@@ -89,6 +89,11 @@ type Function struct {
 	ForcedToSleepAt time.Time
 	// HeldByIdleCheck is true if the function's idle check held back the previous decision.
 	HeldByIdleCheck bool
+	// IdleStates has the idle check's state for each replica, in the order of their ordinals. It is empty if the
+	// function has no idle check.
+	IdleStates []ReplicaIdleState
+	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
+	StopsByOrdinal bool
 }
 
 // AutoscalerInputs holds the measurements of a function that has a scaling target or metric triggers.
@@ -149,6 +154,7 @@ func (f *Function) asyncCallsPerReplica() int {
 type Override struct {
 	Replicas  int
 	ExpiresAt time.Time
+	Force     bool // replicas stop without passing their idle check
 }
 
 func (f *Function) effectiveStartTimeout() time.Duration {

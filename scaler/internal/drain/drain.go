@@ -34,6 +34,10 @@ type Replica struct {
 	OpenCalls int
 	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
 	IsBeingReplaced bool
+	// MayBeWorking is true if it has not passed its idle check, so that it is chosen last.
+	MayBeWorking bool
+	// IdlePassedAt is when the idle check that it last passed began. It is zero if its latest check did not pass.
+	IdlePassedAt time.Time
 	// wasSpared is true if it was a victim earlier and was kept because its calls lasted too long.
 	wasSpared bool
 }
@@ -75,6 +79,9 @@ type Input struct {
 	// StopAllAtOnce is true if all victims must stop in one request, as when a function goes to sleep. Otherwise
 	// each stops as soon as it is idle.
 	StopAllAtOnce bool
+	// NeedsIdleCheck is true if a victim may stop only after passing an idle check that began after its last call
+	// ended. Timeout does not limit that wait.
+	NeedsIdleCheck bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
 	// Timeout is how long to wait for open calls before stopping victims anyway. Zero means no limit.
@@ -175,7 +182,7 @@ func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edg
 	timedOut := in.Timeout > 0 && !in.Now.Before(d.StartedAt.Add(in.Timeout))
 	sorted := slices.Clone(d.Victims)
 	if in.StopsByOrdinal {
-		slices.SortFunc(sorted, byOrdinalDescending)
+		slices.SortFunc(sorted, ByOrdinalDescending)
 	}
 	for _, victim := range sorted {
 		if findReplica(in.Replicas, victim).Routable && !timedOut {
@@ -190,6 +197,8 @@ func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edg
 		}
 		d.IdleSince[victim] = idleSince
 		switch {
+		case in.NeedsIdleCheck && findReplica(in.Replicas, victim).IdlePassedAt.Before(idleSince):
+			waitingFor = cmp.Or(waitingFor, victim.Name+" to pass its idle check")
 		case waitingFor != "" && in.StopsByOrdinal: // the orchestrator would stop the busy replica first
 		case in.EdgesReadAt.Before(idleSince):
 			edgeListIsFresh = false
@@ -246,7 +255,8 @@ const reselectDelay = 5 * time.Second
 // ChooseVictims picks replicas to stop so that targetReplicas remain. It prefers replicas that a restart is
 // replacing, then earlier victims, then idle replicas, then those with the fewest calls, then the highest
 // ordinal. If mayReselect is set, idle replicas come before busy earlier victims, and spared replicas come
-// last. If byOrdinalOnly is set, only the ordinal matters.
+// last. Replicas that have not passed their idle check come after all others. If byOrdinalOnly is set,
+// only the ordinal matters.
 func ChooseVictims(
 	replicas []Replica, earlierVictims []Victim, targetReplicas int, byOrdinalOnly, mayReselect bool,
 ) []Victim {
@@ -257,18 +267,19 @@ func ChooseVictims(
 	sorted := slices.Clone(replicas)
 	slices.SortFunc(sorted, func(a, b Replica) int {
 		if byOrdinalOnly {
-			return byOrdinalDescending(a.Victim, b.Victim)
+			return ByOrdinalDescending(a.Victim, b.Victim)
 		}
 		chosenA, chosenB := slices.Contains(earlierVictims, a.Victim), slices.Contains(earlierVictims, b.Victim)
 		return cmp.Or(
 			trueFirst(a.IsBeingReplaced, b.IsBeingReplaced),
+			trueFirst(!a.MayBeWorking, !b.MayBeWorking),
 			trueFirst(chosenA && (!mayReselect || a.OpenCalls == 0), chosenB && (!mayReselect || b.OpenCalls == 0)),
 			trueFirst(!a.Routable, !b.Routable),
 			trueFirst(a.OpenCalls == 0, b.OpenCalls == 0),
 			trueFirst(!a.wasSpared, !b.wasSpared),
 			trueFirst(chosenA, chosenB),
 			cmp.Compare(a.OpenCalls, b.OpenCalls),
-			byOrdinalDescending(a.Victim, b.Victim),
+			ByOrdinalDescending(a.Victim, b.Victim),
 		)
 	})
 	victims := make([]Victim, 0, victimCount)
@@ -281,7 +292,8 @@ func ChooseVictims(
 	return victims
 }
 
-func byOrdinalDescending(a, b Victim) int {
+// ByOrdinalDescending orders replicas as a StatefulSet stops them.
+func ByOrdinalDescending(a, b Victim) int {
 	return cmp.Or(-cmp.Compare(ordinal(a.Name), ordinal(b.Name)), -cmp.Compare(a.Name, b.Name),
 		cmp.Compare(a.Instance, b.Instance))
 }

@@ -1,6 +1,9 @@
 package orchestrator
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Meter is implemented by orchestrators that can measure the resource usage of replicas.
 type Meter interface {
@@ -27,4 +30,17 @@ type Resources struct {
 	FromResourceRequests bool
 	// RetainsMemoryWhileAsleep means that sleeping frees no memory, because the replica is paused rather than stopped.
 	RetainsMemoryWhileAsleep bool
+}
+
+// CPUMeter is implemented by orchestrators that can measure the CPU time of a single replica.
+type CPUMeter interface {
+	// CPUTime reads the CPU time of the function's replica with the given IncarnationID. It is safe for concurrent
+	// use. The error wraps errors.ErrUnsupported if this system cannot measure it.
+	CPUTime(ctx context.Context, function, incarnationID string) (CPUTime, error)
+}
+
+// CPUTime is the CPU time that a replica had used at one moment.
+type CPUTime struct {
+	At   time.Time
+	Used time.Duration
 }

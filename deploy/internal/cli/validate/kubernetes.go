@@ -72,6 +72,9 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
 		r.addWarning(spec.Replicas.Line, name, function.ReplicasWarning)
 	}
+	if parsed, _ := function.Parse(name, annotations); parsed.IdleCheck != nil && parsed.IdleCheck.CPUBelow > 0 {
+		r.addWarning(n.Line, name, function.CPUBelowWarning)
+	}
 	// If a scale-down would delete volumes, SlimFaas refuses it unless an annotation allows the deletion.
 	if warning := function.ExplainScaleDownBlockedByVolumes(annotations); warning != "" &&
 		spec.Retention.WhenScaled.Value == "Delete" {

@@ -9,31 +9,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// checkTargetPorts returns an error unless every replica port that SlimFaas/Listen names leads to the function's own
-// processes when it is dialed at host. All programs on a laptop share one address, so "2222:22/tcp" would otherwise
-// forward to whichever program has port 22, or to a port of SlimFaas itself.
+// checkTargetPorts returns an error unless every replica port that SlimFaas/Listen or SlimFaas/IdleCheck names leads
+// to the function's own processes when it is dialed at host. All programs on a laptop share one address, so
+// "2222:22/tcp" would otherwise forward to whichever program has port 22, or to a port of SlimFaas itself.
 func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []ports.Socket) error {
-	for _, p := range m.workload.fn.Spec.Listen {
-		if p.ReplicaPort == 0 {
-			continue
+	checkPort := func(port int, annotation string, entry any) error {
+		if port == 0 {
+			return nil
 		}
 		candidates := own
-		forwarder, hasForwarder := m.listeners.findForwarderSocket(p.ReplicaPort, others, now)
+		forwarder, hasForwarder := m.listeners.findForwarderSocket(port, others, now)
 		if hasForwarder {
 			candidates = []ports.Socket{forwarder}
 		}
 		isReachable := func(s ports.Socket) bool {
-			return s.Port == p.ReplicaPort && (s.IP.IsUnspecified() || s.DialHost() == host)
+			return s.Port == port && (s.IP.IsUnspecified() || s.DialHost() == host)
 		}
 		switch {
 		case !hasForwarder && slices.ContainsFunc(others, isReachable):
-			return fmt.Errorf("port %d belongs to another program, and %s (%s) can only lead to the function's own "+
-				"processes: make the function listen on a free port, and name that one", p.ReplicaPort,
-				function.AnnotationListen, p)
+			return fmt.Errorf("port %d belongs to another program, and %s (%v) can only lead to the function's own "+
+				"processes: make the function listen on a free port, and name that one", port, annotation, entry)
 		case !slices.ContainsFunc(candidates, isReachable):
-			return fmt.Errorf("it is not listening on port %d of %s, which %s names (%s)",
-				p.ReplicaPort, host, function.AnnotationListen, p)
+			return fmt.Errorf("it is not listening on port %d of %s, which %s names (%v)", port, host, annotation, entry)
 		}
+		return nil
+	}
+	spec := &m.workload.fn.Spec
+	for _, p := range spec.Listen {
+		if err := checkPort(p.ReplicaPort, function.AnnotationListen, p); err != nil {
+			return err
+		}
+	}
+	if spec.IdleCheck != nil {
+		return checkPort(spec.IdleCheck.Port, function.AnnotationIdleCheck, "port")
 	}
 	return nil
 }

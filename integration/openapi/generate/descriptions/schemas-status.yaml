@@ -140,6 +140,7 @@ schemas:
       Images: The images of the function's containers.
       Restarting: True while the function's replicas are being replaced.
       Pause: Present while the function is paused.
+      IdleCheck: Present if the function has an idle check.
       ScaledBy: What scales the function instead of SlimFaas, such as a HorizontalPodAutoscaler.
       Scaling: The autoscaler's calculation. Present while a function with a target or triggers is awake.
       AsyncCalls: Describes the reduced async concurrency of a function that has reported being busy.
@@ -293,6 +294,15 @@ schemas:
     fields:
       Replicas: The number of replicas, between the function's minimum and maximum.
       ForSeconds: How long the count applies, in seconds. The default is 60, and the maximum is 30 days.
+      Force: Stops replicas without waiting for the function's idle check. Running calls still finish.
+  IdleCheckStatus:
+    go: scaler/internal/controller.IdleCheckStatus
+    text: A function's idle check and its latest results.
+    fields:
+      Rule: When a replica counts as idle.
+      Busy: True if a result of the check keeps the function awake.
+      Pending: True if the function stays awake only until the first results arrive.
+      Results: The latest result for each of up to ten replicas. It is empty unless replicas are to be stopped.
   KeepAwakeRequest:
     go: edge/internal/httpapi.keepAwakeRequest
     text: The duration for which all functions stay awake.

@@ -3,9 +3,11 @@ package agentclient
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,4 +58,33 @@ func resourcesFromWire(wireUsage wire.LocalResources) orchestrator.Resources {
 	return orchestrator.Resources{
 		MemoryBytes: wireUsage.Memory, Cores: wireUsage.Cores, RetainsMemoryWhileAsleep: wireUsage.KeepsMemory,
 	}
+}
+
+var _ orchestrator.CPUMeter = (*Driver)(nil)
+
+// CPUTime implements orchestrator.CPUMeter. An agent of an earlier release does not support it.
+func (d *Driver) CPUTime(ctx context.Context, function, incarnationID string) (orchestrator.CPUTime, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	query := url.Values{"function": {function}, "instance": {incarnationID}}
+	request, err := d.newRequest(ctx, http.MethodGet, wire.LocalPathCPUTime+"?"+query.Encode(), nil)
+	if err != nil {
+		return orchestrator.CPUTime{}, err
+	}
+	response, err := d.client.Do(request)
+	if err != nil {
+		return orchestrator.CPUTime{}, orchestrator.ErrUnreachable
+	}
+	defer response.Body.Close()
+	if response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusNotImplemented {
+		return orchestrator.CPUTime{}, errors.ErrUnsupported
+	}
+	var reading wire.LocalCPUTime
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxUsageBytes)).Decode(&reading); err != nil {
+		return orchestrator.CPUTime{}, fmt.Errorf("decode CPU time: %w", err)
+	}
+	if response.StatusCode != http.StatusOK {
+		return orchestrator.CPUTime{}, errors.New(reading.Error)
+	}
+	return orchestrator.CPUTime{At: reading.At, Used: reading.Used}, nil
 }

@@ -26,6 +26,7 @@ function listSettings(s, explanation) {
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
+    ["Idle check", code(explanation?.IdleCheck?.Rule), "IdleCheck"],
     ["Stream idle timeout", s.StreamIdleTimeoutSeconds ? formatSeconds(s.StreamIdleTimeoutSeconds) : "none",
       "StreamIdleTimeout"],
     ["Dependencies", s.DependsOn?.join(", ") ?? "none", "DependsOn"],

@@ -79,12 +79,17 @@ export class Controls extends Component {
         <span>While paused, sync calls get a 503 and async calls stay queued.</span>
       `;
     }
-    const sleep = () => this.scale(0, sleepSeconds, `Scaling ${Name} to zero. The next call wakes it.`);
+    const condition = explanation?.IdleCheck ? " if it is not busy" : "";
+    const sleep = () => this.scale(0, sleepSeconds, `Scaling ${Name} to zero${condition}. The next call wakes it.`);
+    const forceSleep = () => this.act("PUT", `scale/${Name}`, { Replicas: 0, ForSeconds: sleepSeconds, Force: true },
+      `Scaling ${Name} to zero without its idle check.`);
     const restart = () => this.act("POST", `restart/${Name}`, null, `Restarting ${Name}.`);
     const staysAwake = isAwake(f) && explanation?.Facts.ReplicasMin > 0;
     return html`
       ${!staysAwake && html`
         <button onClick=${isAwake(f) ? sleep : () => this.wake()}>${isAwake(f) ? "Sleep now" : "Wake"}</button>`}
+      ${!staysAwake && isAwake(f) && explanation?.IdleCheck?.Busy && html`
+        <button onClick=${forceSleep}>Force sleep</button>`}
       ${isAwake(f) && html`<button onClick=${restart}>Restart</button>`}
       ${this.renderScale(f, explanation?.Facts.Override)}
     `;

@@ -1,0 +1,151 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// IdleOutcome classifies the result of an idle check (SlimFaas/IdleCheck). A higher value is a stronger reason to
+// keep the replica.
+type IdleOutcome int
+
+// The outcomes of an idle check.
+const (
+	IdlePending     IdleOutcome = iota // there is no result yet
+	IdlePassed                         // the replica is idle
+	IdleFailed                         // there was no usable result; this counts as busy for MaxDelay
+	IdleBusy                           // the replica is working; this holds without limit
+	IdleUnsupported                    // the platform cannot run the check; this holds without limit
+)
+
+// IdleResult is the result of one idle check. Its texts never include header values or response bodies.
+type IdleResult struct {
+	Outcome IdleOutcome
+	// Reason says why the check did not pass. It is stable while the outcome has the same cause.
+	Reason string
+	// Measurement is the measured CPU usage as text, if any.
+	Measurement string
+}
+
+// ReplicaIdleState is what the idle checks of one replica have shown so far.
+type ReplicaIdleState struct {
+	IdleResult
+	// FailingSince is when the current series of IdleFailed results began.
+	FailingSince time.Time
+	// WasReady is true if the replica has been ready since it started.
+	WasReady bool
+}
+
+// Record stores the result of a check that ended at now.
+func (s *ReplicaIdleState) Record(now time.Time, result IdleResult) {
+	if result.Outcome == IdleFailed && s.Outcome != IdleFailed {
+		s.FailingSince = now
+	}
+	s.IdleResult = result
+}
+
+// MayStop reports whether the idle check allows stopping the replica. A failure does not protect a replica that
+// has never been ready, because a function that cannot start would otherwise stay up for MaxDelay.
+func (s *ReplicaIdleState) MayStop(now time.Time, check *function.IdleCheck) bool {
+	return s.Outcome == IdlePassed ||
+		s.Outcome == IdleFailed && (!s.WasReady || !now.Before(s.FailingSince.Add(check.MaxDelay)))
+}
+
+// IdleCheckInterval returns the time between two idle checks of a replica that is waiting to be stopped.
+func IdleCheckInterval(now time.Time, spec *function.Specification) time.Duration {
+	return min(max(spec.IdleTimeout(now), time.Second), 5*time.Second)
+}
+
+// NeedsIdleCheck reports whether d stops replicas of f that must pass an idle check first.
+func (f *Function) NeedsIdleCheck(d Decision) bool {
+	isForced := d.Kind == ManualOverride && f.ReplicaOverride != nil && f.ReplicaOverride.Force
+	return f.Spec.IdleCheck != nil && d.Replicas < f.RequestedReplicas && !f.Paused && !isForced
+}
+
+// ApplyIdleCheck returns d, a decision for f, changed so that it keeps the replicas that have not passed their
+// idle check.
+//
+// The autoscaler keeps only replicas whose state is unknown. A replica that serves traffic may be busy for that
+// reason alone, so it is drained first, and the drain waits for it to become idle.
+func (ev *Evaluator) ApplyIdleCheck(f *Function, d Decision) Decision {
+	if f.NeedsIdleCheck(d) {
+		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale)
+		if keep > d.Replicas {
+			d.Replicas, d.HeldByIdleCheck = keep, true
+			describeIdleHold(&d, f.Spec.IdleCheck, cause)
+		}
+	}
+	if peer := ev.uncheckedCyclePeer(f); peer != "" && d.Kind == IdleScaleDown && !d.HeldByIdleCheck {
+		d.Replicas, d.Reason = f.RequestedReplicas, peer+", which depends on it, has not passed its idle check"
+		d.WhatWouldChangeIt = "scales down together with " + peer
+		d.Kind = NoChange
+	}
+	if d.HeldByIdleCheck && d.Replicas == f.RequestedReplicas {
+		d.Kind = NoChange
+	}
+	return d
+}
+
+// replicasToKeep returns the lowest replica count that spares every replica that may not stop, and the state of
+// the replica with the strongest reason.
+func (ev *Evaluator) replicasToKeep(f *Function, drainsBusyReplicas bool) (keep int, cause ReplicaIdleState) {
+	for i, state := range f.IdleStates {
+		if state.MayStop(ev.now, f.Spec.IdleCheck) ||
+			drainsBusyReplicas && (state.Outcome == IdleBusy || state.Outcome == IdleFailed) {
+			continue
+		}
+		if state.Outcome > cause.Outcome {
+			cause = state
+		}
+		switch {
+		case f.ExternalAutoscaler != "", drainsBusyReplicas: // all or nothing, or the choice needs every result
+			keep = f.RequestedReplicas
+		case f.StopsByOrdinal:
+			keep = i + 1
+		default:
+			keep++
+		}
+	}
+	return min(keep, f.RequestedReplicas), cause
+}
+
+// describeIdleHold explains in d why a replica in the given state is kept.
+func describeIdleHold(d *Decision, check *function.IdleCheck, state ReplicaIdleState) {
+	d.WhatWouldChangeIt = "scales down when its idle check passes"
+	switch state.Outcome {
+	case IdleBusy:
+		d.Reason = "it is busy: " + state.Reason
+	case IdleFailed:
+		deadline := state.FailingSince.Add(check.MaxDelay)
+		d.Reason = "it counts as busy, because its idle check fails: " + state.Reason
+		d.WhatWouldChangeIt += fmt.Sprintf(", or at %s if it keeps failing (maxDelay is %s)",
+			deadline.UTC().Format(time.RFC3339), typed.FormatDuration(check.MaxDelay))
+		d.ReevaluateAt = earliest(d.ReevaluateAt, deadline)
+	case IdleUnsupported:
+		d.Reason = "its idle check cannot run: " + state.Reason
+		d.WhatWouldChangeIt = "stays awake until cpuBelow is removed from " + function.AnnotationIdleCheck
+	default:
+		d.Reason = "waiting for its idle check"
+	}
+}
+
+// uncheckedCyclePeer returns a function on f's DependsOn cycle that may still be working, or "". Outside a cycle,
+// every awake function keeps its dependencies awake anyway.
+func (ev *Evaluator) uncheckedCyclePeer(f *Function) string {
+	for _, name := range ev.cycles[f.Name] {
+		peer := ev.byName[name]
+		if peer == f || peer.Paused || peer.RequestedReplicas <= peer.Spec.ReplicasMin {
+			continue
+		}
+		if slices.ContainsFunc(peer.IdleStates, func(s ReplicaIdleState) bool {
+			return !s.MayStop(ev.now, peer.Spec.IdleCheck)
+		}) {
+			return name
+		}
+	}
+	return ""
+}
