@@ -44,6 +44,7 @@ func TestCompose(t *testing.T) {
 		{"Rights", testPrivileges},
 		{"Idle", testIdleCost},
 		{"Savings", testSavings},
+		{"BusyContainers", testIdleCheck},
 		{"Mistakes", testMisconfiguredContainers},
 		{"Wake", testWakeLatency},
 		{"Replaced", testOperatorRestart},

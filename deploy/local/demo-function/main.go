@@ -65,8 +65,9 @@ func run() error {
 	}
 	defer runtime.KeepAlive(allocateMemory(os.Getenv("HOLD_MB")))
 	d := newDemoServer(ctx, os.Getenv("SLIMFAAS_URL"), os.Getenv("SLIMFAAS_FUNCTION"), os.Getenv("SLIMFAAS_REPLICA_INDEX"))
+	routes := computeInBackground(ctx, parseMilliseconds(os.Getenv("COMPUTE_MS")), d.routes())
 	server := &http.Server{
-		Handler:           delayRoutes(d.routes(), parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))),
+		Handler:           delayRoutes(routes, parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))),
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute,
 	}
 	var config net.ListenConfig

@@ -102,7 +102,7 @@ func (checks *idleChecks) find(id drain.Victim) *replicaCheck {
 
 // applyIdleCheck changes the function's decision so that it keeps the replicas that may be working.
 func (st *functionState) applyIdleCheck(evaluator *decide.Evaluator) {
-	st.idleChecks.isNeeded = st.decisionInput.NeedsIdleCheck(st.decision)
+	st.idleChecks.isNeeded = evaluator.NeedsIdleCheck(st.decisionInput, st.decision)
 	st.decision = evaluator.ApplyIdleCheck(st.decisionInput, st.decision)
 }
 

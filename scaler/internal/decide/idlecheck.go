@@ -61,8 +61,9 @@ func IdleCheckInterval(now time.Time, spec *function.Specification) time.Duratio
 }
 
 // NeedsIdleCheck reports whether d stops replicas of f that must pass an idle check first.
-func (f *Function) NeedsIdleCheck(d Decision) bool {
-	isForced := d.Kind == ManualOverride && f.ReplicaOverride != nil && f.ReplicaOverride.Force
+func (ev *Evaluator) NeedsIdleCheck(f *Function, d Decision) bool {
+	_, isPinned := f.activeOverride(ev.now)
+	isForced := isPinned && f.ReplicaOverride.Force
 	return f.Spec.IdleCheck != nil && d.Replicas < f.RequestedReplicas && !f.Paused && !isForced
 }
 
@@ -72,7 +73,7 @@ func (f *Function) NeedsIdleCheck(d Decision) bool {
 // The autoscaler keeps only replicas whose state is unknown. A replica that serves traffic may be busy for that
 // reason alone, so it is drained first, and the drain waits for it to become idle.
 func (ev *Evaluator) ApplyIdleCheck(f *Function, d Decision) Decision {
-	if f.NeedsIdleCheck(d) {
+	if ev.NeedsIdleCheck(f, d) {
 		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale)
 		if keep > d.Replicas {
 			d.Replicas, d.HeldByIdleCheck = keep, true
