@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -71,6 +72,20 @@ func TestBusyHolderDrainsAfterMaximumWait(t *testing.T) {
 		fx.edges[1].addWaitingCalls("a", 1) // must not cancel the drain
 		fx.assertNever("b starts", 29*time.Second, fx.isRequested("b"))
 		fx.waitUntil("b starts", 2*time.Second, fx.isRequested("b"))
+	})
+}
+
+func TestHolderYieldsOnlyAfterItsIdleCheck(t *testing.T) {
+	runWithChecker(t, func(fx *fixture) {
+		group := map[string]string{"SlimFaas/ExclusiveGroup": "gpu0", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "1h"}
+		fx.addCheckedFunction("a", 1, group)
+		fx.addCheckedFunction("b", 0, group)
+	}, func(fx *fixture, checker *scriptedChecker) {
+		checker.set(decide.IdleBusy, "a-0")
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.expectRecordStays("a", "1 READY", 5*time.Minute)
+		checker.set(decide.IdlePassed, "a-0")
+		fx.waitUntil("b is ready", 6*time.Second, fx.isReady("b"))
 	})
 }
 

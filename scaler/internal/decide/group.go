@@ -27,8 +27,6 @@ type Member struct {
 	FailsToStart bool
 	// MustNotStop is true if its replica count must never be lowered.
 	MustNotStop bool
-	// IsKeptByIdleCheck is true if its idle check prevented a stop in the previous pass.
-	IsKeptByIdleCheck bool
 }
 
 // isWanted reports whether the member has been asked to run, or may have been.
@@ -206,7 +204,7 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 	maps.DeleteFunc(p.waitingSince, isGone)
 	maps.DeleteFunc(p.servedAt, isGone)
 	for _, m := range p.members {
-		hasTurn := m == holder && m.isWanted() && (!p.turn.isYielding || m.IsKeptByIdleCheck)
+		hasTurn := m == holder && m.isWanted() && (!p.turn.isYielding || m.HeldByIdleCheck)
 		if hasTurn && m.ReadyReplicas > 0 {
 			p.servedAt[m.Name] = p.ev.now
 		}
@@ -257,7 +255,8 @@ func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt
 		p.turn.isYielding = false
 		return time.Time{}
 	}
-	if p.turn.isYielding || p.limits.NoStop {
+	hasBusyDependent := slices.ContainsFunc(p.dependents[holder.Name], func(f *Function) bool { return f.HeldByIdleCheck })
+	if p.turn.isYielding || p.limits.NoStop || hasBusyDependent {
 		return time.Time{}
 	}
 	var deadline time.Time

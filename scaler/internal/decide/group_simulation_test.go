@@ -28,7 +28,6 @@ type simulatedMember struct {
 	readyIn, endsIn       int
 	drainedFor            int   // 0 unless it is draining
 	busyFor               int   // remaining steps in which its idle check reports work
-	wasKept               bool  // its idle check prevented a stop in the previous step
 	waited                []int // for each waiting call, the steps that count toward the bound
 	running               []int // the remaining steps of each call in progress
 }
@@ -83,10 +82,8 @@ func (s *groupSimulation) step(hasArrivals bool) error {
 		}
 		m.advance(s.now, s.Rand)
 		functions = append(functions, &m.Function)
-		members = append(members, decide.Member{
-			Function: &m.Function, HasProcess: m.hasProcess, FailsToStart: m.crashes, IsKeptByIdleCheck: m.wasKept,
-		})
-		isKeptByIdleCheck = isKeptByIdleCheck || m.wasKept
+		members = append(members, decide.Member{Function: &m.Function, HasProcess: m.hasProcess, FailsToStart: m.crashes})
+		isKeptByIdleCheck = isKeptByIdleCheck || m.HeldByIdleCheck
 	}
 	evaluator := decide.NewEvaluator(s.now, functions)
 	turns := s.groups.Plan(evaluator, members, decide.GroupLimits{})
@@ -115,7 +112,7 @@ func (s *groupSimulation) step(hasArrivals bool) error {
 // act carries out a decision, as the controller and the orchestrator would.
 func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	mustStop := d.Replicas < m.RequestedReplicas
-	m.wasKept = mustStop && m.busyFor > 0
+	m.HeldByIdleCheck = mustStop && m.busyFor > 0
 	switch {
 	case d.Replicas > m.RequestedReplicas:
 		for _, other := range s.members {
@@ -126,7 +123,7 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 		m.RequestedReplicas, m.hasProcess, m.readyIn = d.Replicas, true, m.startSteps
 		m.DiscoveredOrStartedAt, m.UnreadySince = s.now, s.now
 		s.switches++
-	case !mustStop || m.wasKept:
+	case !mustStop || m.HeldByIdleCheck:
 		m.drainedFor = 0
 	case len(m.running) > 0 && m.drainedFor < simulatedDrainTimeout:
 		m.drainedFor++

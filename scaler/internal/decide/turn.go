@@ -31,7 +31,7 @@ func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
 	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
 		!m.isStartOverdue(now)
-	if isAbsent || memberTurn.yieldsTo != "" && !m.IsKeptByIdleCheck {
+	if isAbsent || memberTurn.yieldsTo != "" && !m.HeldByIdleCheck {
 		t.awaitedMembers = append(t.awaitedMembers, m.Name)
 	}
 	return t
