@@ -40,6 +40,17 @@ func (t *leaderTerm) planTurns(
 	return t.groups.Plan(evaluator, members, limits)
 }
 
+// debounce returns how long bus messages are collected before the next pass. While the member of a group drains,
+// callers of the next member are waiting for the edges' reports, so those are handled at once.
+func (t *leaderTerm) debounce() time.Duration {
+	if t.lastWorkloads != nil && slices.ContainsFunc(t.lastWorkloads.GroupMembers, func(name string) bool {
+		return t.states[name] != nil && t.states[name].drain != nil
+	}) {
+		return 0
+	}
+	return busDebounce
+}
+
 // failsToStart reports whether the function's replica cannot be created or has crashed. Every driver uses the word
 // "crash" for the latter.
 func failsToStart(f *workload.Function) bool {

@@ -135,7 +135,7 @@ func (t *leaderTerm) waitForEvent(
 			return false
 		case <-busEvents:
 			busEvents = nil
-			timer.Reset(max(min(time.Until(nextPassAt), busDebounce), time.Millisecond))
+			timer.Reset(max(min(time.Until(nextPassAt), t.debounce()), time.Millisecond))
 			continue
 		case <-workloadsChanged:
 		case <-timer.C:
