@@ -126,7 +126,7 @@ func checkHTTP(ctx context.Context, replica *orchestrator.Replica, check *functi
 	if err != nil {
 		return failed("%s is not a valid request", label)
 	}
-	request.Header.Set("User-Agent", "SlimFaas-IdleCheck")
+	request.Header.Set("User-Agent", "SlimFaas (idle check)")
 	for name, value := range check.Headers {
 		if strings.EqualFold(name, "Host") {
 			request.Host = value
