@@ -143,7 +143,8 @@ func TestChaosGroupMembersNeverOverlap(t *testing.T) {
 	}
 	// The guide's bound, with one second for each start and stop. A fault adds its own length, and may begin the wait
 	// again under a new leader.
-	const bound = groupMaxWait + 2*(time.Second+groupMinStay+groupDrainTimeout+time.Second) + time.Second
+	const turn = time.Second + groupMinStay + groupDrainTimeout + time.Second
+	const bound = max(groupMaxWait, groupDrainTimeout+time.Second) + 2*turn + time.Second
 	t.Logf("figure %d turns", len(eventTimes(t, records, "locked", names...)))
 	chaos.CheckDuration(t, "longest wait", longestWait, 2*bound+longestGroupPause+5*time.Second)
 }

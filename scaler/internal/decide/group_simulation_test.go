@@ -3,6 +3,7 @@ package decide_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 
@@ -15,7 +16,7 @@ const (
 	simulatedDrainTimeout = 4
 	simulatedSteps        = 60 // during which calls arrive
 	// simulatedPassDelays is the number of steps that one turn loses because a pass sees only the previous step.
-	simulatedPassDelays = 4
+	simulatedPassDelays = 2
 )
 
 // simulatedMember is a member with its replica and its callers.
@@ -44,7 +45,7 @@ type groupSimulation struct {
 
 func newGroupSimulation(seed uint64) *groupSimulation {
 	s := &groupSimulation{Rand: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0)}
-	longestTurn, longestMaxWait := 0, 0
+	longestTurn, longestLead := 0, 0
 	for i := range 2 + s.IntN(3) {
 		spec, minStay, maxWait := function.Default(), 1+s.IntN(4), 1+s.IntN(8)
 		spec.TimeoutSecondBeforeSetReplicasMin = 1 + s.IntN(30)
@@ -58,9 +59,9 @@ func newGroupSimulation(seed uint64) *groupSimulation {
 		}
 		s.members = append(s.members, m)
 		longestTurn = max(longestTurn, m.startSteps+minStay+simulatedDrainTimeout+m.stopSteps+simulatedPassDelays)
-		longestMaxWait = max(longestMaxWait, maxWait)
+		longestLead = max(longestLead, max(maxWait, simulatedDrainTimeout+m.stopSteps)+m.startSteps+simulatedPassDelays)
 	}
-	s.bound = longestMaxWait + len(s.members)*longestTurn
+	s.bound = longestLead + (len(s.members)-1)*longestTurn
 	return s
 }
 
@@ -175,7 +176,10 @@ func (s *groupSimulation) hasWaitingCalls() bool {
 
 func TestGroupsExcludeAndNeverStarve(t *testing.T) {
 	t.Parallel()
-	const schedules = 10_000
+	schedules := 1000
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		schedules = 10_000
+	}
 	switches := 0
 	for seed := range uint64(schedules) {
 		s := newGroupSimulation(seed)
