@@ -47,8 +47,11 @@ func checkAnnotations(p page, code *inventory) error {
 type annotationParser func(name, value string) (any, error)
 
 func parseFunctionAnnotation(name, value string) (any, error) {
-	// Two annotations cause a warning without the one that they build on.
+	// Some annotations cause a warning without the one that they build on.
 	annotations := map[string]string{function.AnnotationHost: "shop.example.com", function.AnnotationAsyncPaths: "/hooks"}
+	if name == function.AnnotationExclusiveMinStay || name == function.AnnotationExclusiveMaxWait {
+		annotations[function.AnnotationExclusiveGroup] = "gpu0"
+	}
 	if value != "" {
 		annotations[name] = value
 	}
