@@ -69,7 +69,7 @@ func TestIdleCheckLetsBackgroundWorkFinish(t *testing.T) {
 
 	c.Eventually(timeout, "ls shows the work", expectText("it is busy: the response to GET /work", command("ls")))
 	c.Eventually(timeout, "explain shows the work", expectText("fn-endless-0: busy", command("explain endless")))
-	cli.Run("sleep endless", 0, "endless stays awake: it is busy")
+	c.Eventually(timeout, "sleep refuses", expectText("endless stays awake: it is busy", command("sleep endless")))
 	if shown := cli.Run("explain endless --json", 0, "IdleCheck") + c.Log("scaler-0"); strings.Contains(shown, "s3cret") {
 		t.Errorf("a header value is shown: %s", shown)
 	}
@@ -128,7 +128,7 @@ func TestJupyterLabFinishesItsCellBeforeSleeping(t *testing.T) {
 	const workTime = 3*idleTimeout + 5*time.Second
 	runCell(t, "ws"+strings.TrimPrefix(c.URL(0), "http")+"/function/jupyter/api/kernels/"+kernel.ID+"/channels", header,
 		fmt.Sprintf("import time, pathlib\nend = time.time() + %g\nwhile time.time() < end: total = sum(range(10**6))\n"+
-			"pathlib.Path('result.txt').write_text(str(total))", workTime.Seconds()))
+			"pathlib.Path(%q).write_text(str(total))", workTime.Seconds(), filepath.Join(dir, "result.txt")))
 	lastRequestAt := time.Now()
 	cli := harness.NewCLI(t, c)
 	c.Eventually(timeout, "JupyterLab is busy",

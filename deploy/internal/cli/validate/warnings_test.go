@@ -34,6 +34,8 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	// empty, no finding is expected.
 	for name, c := range map[string]struct{ text, want string }{
 		"plain": {plainDeployment, ""},
+		"cpuBelow": {`{apiVersion: apps/v1, kind: Deployment, metadata: {name: db, annotations: ` +
+			`{SlimFaas/Function: "true", SlimFaas/IdleCheck: '{"cpuBelow": "5%"}'}}}`, "not supported on Kubernetes"},
 		"replicas": {workloadManifest("apps/v1", "Deployment", "", "replicas: 0"),
 			"6: db: warning: its manifest sets spec.replicas"},
 		"null replicas": {workloadManifest("apps/v1", "Deployment", "", "replicas: null"), ""},

@@ -233,4 +233,7 @@ func TestUsageIsEmptyForOlderAgent(t *testing.T) {
 	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.PerReplica) > 0 {
 		t.Errorf("%+v, %v", usage, err)
 	}
+	if _, err := newDriver(t, socket, "").CPUTime(t.Context(), "f", "1"); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("CPUTime: got %v, want ErrUnsupported", err)
+	}
 }
