@@ -13,7 +13,8 @@ func TestWaitForTurnIsStuckOnlyAfterTenMinutes(t *testing.T) {
 	if issue, found := checkStuckCalls(f, since.Add(9*time.Minute)); found {
 		t.Errorf("a normal wait is reported: %+v", issue)
 	}
-	if issue, found := checkStuckCalls(f, since.Add(11*time.Minute)); !found || !strings.Contains(issue.Reason, "llm holds") {
+	issue, found := checkStuckCalls(f, since.Add(11*time.Minute))
+	if !found || !strings.Contains(issue.Reason, "llm holds") {
 		t.Errorf("a long wait: %+v", issue)
 	}
 }

@@ -56,7 +56,8 @@ func TestIdleHolderYieldsAfterItsMinimumStay(t *testing.T) {
 			t.Errorf("reason %q, record %v", reason, fx.lastRecord("b"))
 		}
 		fx.waitUntil("b starts", 1200*time.Millisecond, fx.isRequested("b"))
-		if got := fx.orchestrator.RequestLog(); !slices.Equal(got, []string{"scale a 1 []", "scale a 0 [a-0]", "scale b 1 []"}) {
+		want := []string{"scale a 1 []", "scale a 0 [a-0]", "scale b 1 []"}
+		if got := fx.orchestrator.RequestLog(); !slices.Equal(got, want) {
 			t.Errorf("requests: %q", got)
 		}
 	})

@@ -220,7 +220,9 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 			waiters = append(waiters, m)
 		}
 	}
-	slices.SortStableFunc(waiters, func(a, b *Member) int { return p.waitingSince[a.Name].Compare(p.waitingSince[b.Name]) })
+	slices.SortStableFunc(waiters, func(a, b *Member) int {
+		return p.waitingSince[a.Name].Compare(p.waitingSince[b.Name])
+	})
 	return waiters
 }
 
@@ -300,7 +302,8 @@ func (p *groupPass) hasUnfinishedWork(holder *Member) bool {
 }
 
 func hasRunningWork(f *Function) bool {
-	return f.OpenCalls.InFlight+f.OpenCalls.AsyncAndEventCalls > 0 || f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0
+	return f.OpenCalls.InFlight+f.OpenCalls.AsyncAndEventCalls > 0 ||
+		f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0
 }
 
 // hasWaitingWork reports whether calls, a trigger, an operator or a wake request after wokenAfter ask f to run.
