@@ -150,6 +150,7 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 		f.publish(w)
 	case len(w.fn.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
 	case f.opts.IsPaused != nil && f.opts.IsPaused(w.fn.Name): // the scaler starts it, once it is resumed
+	case w.fn.Spec.Group != nil: // only the scaler knows whose turn it is
 	case w.fn.Spec.ReplicasMin > 0:
 		f.setDesiredReplicas(w, w.fn.Spec.ReplicasMin, nil)
 	}
@@ -190,6 +191,14 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 		f.setDesiredReplicas(w, n, nil)
 	}
 	return f.publisher.ScaleResponse(s.Function), err
+}
+
+// IsGroupMember reports whether the named function is in an exclusive group.
+func (f *Fleet) IsGroupMember(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w := f.workloads[name]
+	return w != nil && w.fn.Spec.Group != nil
 }
 
 // setDesiredReplicas scales a workload to n replicas. New ones take the lowest free indexes; chooseToStop picks those
