@@ -43,6 +43,9 @@ type Specification struct {
 	Scale *Scale `json:"Scale,omitempty"`
 	// Health (extension) is the readiness probe. If it is nil, the orchestrator's own probes apply.
 	Health *Health `json:"Health,omitempty"`
+	// IdleCheck (extension) must pass before a replica is stopped. It is left out of the function table, because
+	// only the scaler needs it and its headers may hold credentials.
+	IdleCheck *IdleCheck `json:"-"`
 	// ProbeEarly (extension) lets edges probe a starting replica instead of waiting for the orchestrator to
 	// report it ready.
 	ProbeEarly bool `json:"ProbeEarly"`
@@ -106,6 +109,8 @@ type Specification struct {
 	WakeOnDeploy bool `json:"WakeOnDeploy,omitempty"`
 	// AllowVolumeDeletion (extension) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
 	AllowVolumeDeletion bool `json:"AllowVolumeDeletion,omitempty"`
+	// Group (extension) is the exclusive group of which the function is a member, or nil.
+	Group *Group `json:"Group,omitempty"`
 	// WaitingPage (extension) serves browsers a self-refreshing page while the function wakes.
 	WaitingPage bool `json:"WaitingPage,omitempty"`
 	// NoWakePaths and NoWakeUserAgents (extension) select non-waking requests, which neither wake the

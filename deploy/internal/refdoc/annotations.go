@@ -47,10 +47,16 @@ func checkAnnotations(p page, code *inventory) error {
 type annotationParser func(name, value string) (any, error)
 
 func parseFunctionAnnotation(name, value string) (any, error) {
-	// Two annotations cause a warning without the one that they build on.
+	// Some annotations cause a warning without the one that they build on.
 	annotations := map[string]string{function.AnnotationHost: "shop.example.com", function.AnnotationAsyncPaths: "/hooks"}
+	if name == function.AnnotationExclusiveMinStay || name == function.AnnotationExclusiveMaxWait {
+		annotations[function.AnnotationExclusiveGroup] = "gpu0"
+	}
 	if value != "" {
 		annotations[name] = value
+	}
+	if name == function.AnnotationIdleCheck && value != "" { // the other fields are invalid without a path
+		annotations[name] = strings.Replace(`{"path": "/status", `+value[1:], ", }", "}", 1)
 	}
 	spec, problems := function.Parse("shop", annotations)
 	if warnings := function.Warnings("shop", annotations); len(problems)+len(warnings) > 0 {
@@ -61,7 +67,7 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	} {
 		retries.OwnTimeouts, retries.OwnStatuses = false, false // these only record that a value was written
 	}
-	return string(function.Encode(spec)), nil
+	return []any{string(function.Encode(spec)), spec.IdleCheck}, nil // the encoding leaves out the idle check
 }
 
 func parseJobAnnotation(name, value string) (any, error) {

@@ -108,6 +108,22 @@ sections:
         description: >-
           Like `NoWakePaths`, for requests whose `User-Agent` contains one of these texts. With `=200`, a GET or HEAD gets 200
           and the header `SlimFaas-Asleep: true` while the function is asleep and healthy, which suits uptime monitors.
+      - name: SlimFaas/IdleCheck
+        type: JSON
+        unset: replicas are stopped without asking
+        example: '{"path": "/api/status", "contains": "\"active\":0"}'
+        description: >-
+          A check that a replica must pass before it is stopped, for applications that work without an open request. It
+          needs `path`, `cpuBelow` or both. See [Idle checks](../guides/idle-checks.md).
+        fields:
+          - {name: path, type: path, description: "The path to request with GET. Only a complete 2xx response of at most 64 KiB can mean idle, and redirects are not followed."}
+          - {name: port, type: port, unset: the function's port, description: The port to send the request to. It must belong to the replica.}
+          - {name: headers, type: object, description: Headers to send with the request. Their values are never shown or logged.}
+          - {name: contains, type: string, description: The replica is busy unless the response body contains this text.}
+          - {name: notContains, type: string, description: The replica is busy if the response body contains this text.}
+          - {name: timeoutSeconds, type: duration, default: "5", description: "The timeout of the request, at most 60 seconds."}
+          - {name: cpuBelow, type: string, description: "The replica is busy unless its CPU usage is below this percentage of one core, such as `5%`. It works with Docker, and under `slimfaas up` on Linux. Elsewhere the function stays awake."}
+          - {name: maxDelay, type: duration, default: 1h, description: How long a check that keeps failing counts as busy. It does not limit a check that says busy.}
       - name: SlimFaas/StreamIdleTimeout
         type: duration
         unset: an open stream keeps the function awake
@@ -120,6 +136,32 @@ sections:
         default: "false"
         example: "true"
         description: Shows browsers a page that reloads itself during a cold start. Other clients wait as usual.
+
+  - title: Exclusive groups
+    intro: See [Take turns on one GPU](../guides/exclusive-groups.md).
+    entries:
+      - name: SlimFaas/ExclusiveGroup
+        type: string
+        unset: the function runs regardless of others
+        example: gpu0
+        description: >-
+          Names a group of functions in one namespace, of which at most one runs. When a sleeping member is called, the
+          running one drains and ends first. A member has at most one replica, and cannot have `SlimFaas/ReplicasMin`
+          above 0 or `SlimFaas/SleepMode: pause`.
+      - name: SlimFaas/ExclusiveMinStay
+        type: duration
+        default: 10s
+        example: 1m
+        description: >-
+          How long the function keeps its exclusive group after it has become ready, even if other members are waiting.
+          It takes precedence over their `SlimFaas/ExclusiveMaxWait`. The minimum is 1s.
+      - name: SlimFaas/ExclusiveMaxWait
+        type: duration
+        default: 20s
+        example: 5m
+        description: >-
+          How long the function waits for a running member that still has calls. After that, the running member gets no
+          new calls, drains and stops. The minimum is 1s.
 
   - title: Readiness
     intro: See [Health checks](../guides/health-checks.md).

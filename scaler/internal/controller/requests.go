@@ -37,6 +37,7 @@ type taskResult struct {
 	response       orchestrator.ScaleResult
 	err            error
 	savedActivity  map[string]time.Time // set instead of the other fields when activity was saved
+	idleCheck      *idleCheckReport     // set instead of the other fields when an idle check has ended
 }
 
 // planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
@@ -68,9 +69,13 @@ func (t *leaderTerm) planScaleUp(
 	if now.Before(st.retryAt) {
 		return st.retryAt
 	}
+	isMember := f.Spec.Group != nil
+	if isMember && !st.turn.MayStart {
+		return time.Time{}
+	}
 	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
-	// wait, so it bypasses the waker.
-	if current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
+	// wait, so it bypasses the waker. So does a member of an exclusive group, whose start needs the epoch.
+	if !isMember && current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
 		st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff {
 		t.Waker.WakeForLeader(f.Name)
 		return now.Add(time.Second)
@@ -134,8 +139,12 @@ func (t *leaderTerm) sendScaleRequest(
 	replicasBefore := st.currentScale(f).DesiredReplicas
 	t.Log.Info("scaling", "fn", f.Name, "from", replicasBefore, "to", request.Replicas, "victims", request.Victims,
 		"reason", st.decision.Reason)
+	var confirmations []orchestrator.ScaleRequest
+	if st.turn.MayStart && request.Replicas > 0 {
+		confirmations = t.sleepConfirmations(f)
+	}
 	t.tasks.Go(func() {
-		scaled, err := t.Orchestrator.Scale(ctx, request)
+		scaled, err := t.scaleAfter(ctx, confirmations, request)
 		t.deliverResult(ctx, taskResult{
 			request: request, replicasBefore: replicasBefore, victims: victims, response: scaled, err: err,
 		})
@@ -165,6 +174,10 @@ func (t *leaderTerm) handlePendingResults() {
 
 // handleResult records the outcome of a request.
 func (t *leaderTerm) handleResult(result taskResult) {
+	if result.idleCheck != nil {
+		t.handleIdleCheck(result.idleCheck)
+		return
+	}
 	if result.savedActivity != nil {
 		for name, activeAt := range result.savedActivity {
 			if activeAt.After(t.savedActivity[name]) {
