@@ -88,9 +88,8 @@ var (
 		AnnotationAllowVolumeDeletion, AnnotationExclusiveGroup, AnnotationExclusiveMinStay, AnnotationExclusiveMaxWait,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 		AnnotationListen, AnnotationTCPAllowFrom, AnnotationTCPWakeOnData, AnnotationTCPProxyProtocol,
+		AnnotationSubscribeStream, AnnotationStreamMaxAge, AnnotationStreamMaxLength,
 	}
-	// unsupportedKeys configure durable streams in SlimFaas for .NET, which are not implemented here.
-	unsupportedKeys   = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
 	keysReadElsewhere = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
@@ -141,9 +140,6 @@ func Warnings(name string, annotations map[string]string) []string {
 		switch {
 		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
 		case slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key):
-		case slices.Contains(unsupportedKeys, key):
-			diag.addWarning("%s is ignored: durable streams are not supported; %s subscribes to events, which are not stored",
-				key, AnnotationSubscribeEvents)
 		case key == AnnotationTargetFunction:
 			diag.addWarning("%s is ignored here: it belongs on the Kubernetes Service that leads to the function", key)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
@@ -204,6 +200,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
 	spec.Hosts, spec.HostPaths = reader.readHosts()
 	reader.readPorts(&spec)
+	reader.readStreams(&spec)
 	spec.OwnHosts = reader.readOwnHosts()
 	spec.CorsAllowOrigin = strings.Join(reader.stringList(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = reader.boolean(AnnotationPreserveHost, false)

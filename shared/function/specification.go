@@ -33,6 +33,11 @@ type Specification struct {
 	// DependsOn names the dependencies that must be ready before this function starts.
 	DependsOn       []string       `json:"DependsOn,omitempty"`
 	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`
+	// SubscribeStreams lists the streams whose messages the function receives, each of them once.
+	SubscribeStreams []StreamSubscription `json:"SubscribeStreams,omitempty"`
+	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
+	// annotation is misspelled or an older scaler wrote the specification. Only the scaler needs it.
+	StreamsUnknown bool `json:"-"`
 	// DefaultVisibility applies to the paths that match no rule in PathsStartWithVisibility.
 	DefaultVisibility        Visibility    `json:"DefaultVisibility"`
 	PathsStartWithVisibility []PathRule    `json:"PathsStartWithVisibility,omitempty"`

@@ -6418,7 +6418,11 @@ type FunctionRecord struct {
 	// and an edge keeps those that the function had.
 	AssignsPorts bool `protobuf:"varint,51,opt,name=assigns_ports,json=assignsPorts,proto3" json:"assigns_ports,omitempty"`
 	// group_holder names the member of an exclusive group that keeps this function, or a dependency, from running.
-	GroupHolder   string `protobuf:"bytes,60,opt,name=group_holder,json=groupHolder,proto3" json:"group_holder,omitempty"`
+	GroupHolder string `protobuf:"bytes,60,opt,name=group_holder,json=groupHolder,proto3" json:"group_holder,omitempty"`
+	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set by a scaler of an
+	// older release, or if the function has problems or a misspelled stream annotation. Such a record says nothing about
+	// streams, and the function's subscriptions stay as they are.
+	ListsStreams  bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6619,6 +6623,13 @@ func (x *FunctionRecord) GetGroupHolder() string {
 		return x.GroupHolder
 	}
 	return ""
+}
+
+func (x *FunctionRecord) GetListsStreams() bool {
+	if x != nil {
+		return x.ListsStreams
+	}
+	return false
 }
 
 // PortGrant tells the edges to listen on a port for a function. It holds everything that they need to serve the port.
@@ -9810,7 +9821,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xb8\x06\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xdd\x06\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -9837,7 +9848,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bwarnings\x18( \x03(\tR\bwarnings\x12,\n" +
 	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
 	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12!\n" +
-	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\"\xd6\x01\n" +
+	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
+	"\rlists_streams\x18F \x01(\bR\flistsStreams\"\xd6\x01\n" +
 	"\tPortGrant\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12!\n" +
 	"\freplica_port\x18\x02 \x01(\rR\vreplicaPort\x12\x10\n" +

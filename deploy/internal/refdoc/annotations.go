@@ -52,6 +52,9 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	if name == function.AnnotationExclusiveMinStay || name == function.AnnotationExclusiveMaxWait {
 		annotations[function.AnnotationExclusiveGroup] = "gpu0"
 	}
+	if name == function.AnnotationStreamMaxAge || name == function.AnnotationStreamMaxLength {
+		annotations[function.AnnotationSubscribeStream] = "orders"
+	}
 	if value != "" {
 		annotations[name] = value
 	}

@@ -18,9 +18,6 @@ intro: |
   [ports](#ports), [events](#events), [access control](#access-control), [Kubernetes](#kubernetes), [Docker](#docker), [jobs](#jobs),
   [value formats](#value-formats).
 undocumented:
-  SlimFaas/SubscribeStream: only recognized in order to warn that streams are not supported
-  SlimFaas/StreamMaxLength: only recognized in order to warn that streams are not supported
-  SlimFaas/StreamMaxAge: only recognized in order to warn that streams are not supported
   SlimFaas/ExcludeDeploymentsFromVisibilityPrivate: only recognized in order to name its replacement
   SlimFaas/template: set by SlimFaas for .NET on its own containers, which are ignored
   SlimFaas/PublishedPorts: set by SlimFaas for .NET on its own containers
@@ -384,6 +381,30 @@ sections:
         default: "false"
         example: "true"
         description: Lets an event wake the function, which then receives it. Otherwise a sleeping function misses events.
+      - name: SlimFaas/SubscribeStream
+        type: list of streams
+        example: orders,Private:audit
+        dotnet: true
+        description: >-
+          Subscribes the function to these streams. SlimFaas stores their messages, wakes the function, and delivers each message to
+          one replica as an async call. A name has 1 to 256 letters, digits, `-`, `_` and `.`. The prefix `Public:` or `Private:`
+          determines whether external callers may publish to the stream, and all subscribers must agree on it. Without a prefix,
+          `DefaultVisibility` applies.
+      - name: SlimFaas/StreamMaxAge
+        type: duration
+        default: 24h
+        example: 7d
+        dotnet: true
+        description: >-
+          How long the streams in `SubscribeStream` retain a message, whether or not it was delivered. If subscribers disagree, the
+          largest value applies.
+      - name: SlimFaas/StreamMaxLength
+        type: integer
+        default: "100000"
+        example: "1000000"
+        dotnet: true
+        description: >-
+          How many messages each stream in `SubscribeStream` retains. If subscribers disagree, the largest value applies.
 
   - title: Access control
     intro: See [Access control](../concepts/access-control.md).

@@ -28,6 +28,7 @@ func BuildRecord(
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,
 		Ports:                 BuildGrants(f.Ports),
+		ListsStreams:          len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown,
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}

@@ -111,6 +111,12 @@ func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
 		})
 	}
 	s.applyWorkerList(list)
+	for _, record := range records {
+		// An older scaler drops the subscriptions from a specification. The queue's list will have them.
+		if fn := s.workerFunctions[record.GetName()]; fn != nil && !record.GetListsStreams() {
+			fn.Spec.StreamsUnknown = true
+		}
+	}
 	s.snapshot = nil
 }
 

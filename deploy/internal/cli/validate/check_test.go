@@ -41,7 +41,7 @@ metadata:
 services:
   web:
     image: nginx
-    labels: [SlimFaas/Function=true, "SlimFaas/SubscribeStream=orders"]
+    labels: [SlimFaas/Function=true, "SlimFaas/SubscribeStreams=orders"]
   one:
     labels: {SlimFaas/Function: perhaps}
   two:
@@ -51,7 +51,7 @@ services:
   db:
     image: postgres
     labels: {SlimFaas/DependsOn: x, other: y}
-`, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored",
+`, "1 0", []string{"5: web: warning: unknown annotation SlimFaas/SubscribeStreams is ignored",
 			`14: db: warning: it has SlimFaas annotations but is not a function: SlimFaas/Function: "true" is missing`,
 			`7: one: warning: it has SlimFaas annotations but is not a function: SlimFaas/Function="perhaps" must be`,
 			"is not a function: slimfaas/function must be spelled SlimFaas/Function",

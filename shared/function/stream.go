@@ -1,0 +1,113 @@
+package function
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// Annotations that subscribe a function to streams, which are durable events.
+const (
+	AnnotationSubscribeStream = "SlimFaas/SubscribeStream"
+	AnnotationStreamMaxAge    = "SlimFaas/StreamMaxAge"
+	AnnotationStreamMaxLength = "SlimFaas/StreamMaxLength"
+)
+
+// The retention of a stream whose subscribers ask for no other.
+const (
+	DefaultStreamMaxAge    = 24 * time.Hour
+	DefaultStreamMaxLength = 100000
+)
+
+const maxStreamNameLength = 256
+
+// StreamNameRule describes the names that ValidStreamName accepts, for error messages.
+const StreamNameRule = "1 to 256 letters, digits, '-', '_' and '.', but not '.' or '..'"
+
+// StreamSubscription subscribes a function to a stream, and holds the policy that the function asks for.
+type StreamSubscription struct {
+	Name string `json:"Name"`
+	// Visibility restricts who may publish to the stream.
+	Visibility Visibility `json:"Visibility"`
+	// MaxAgeSeconds and MaxLength limit how long messages are retained, and how many. Both are positive.
+	MaxAgeSeconds int `json:"MaxAgeSeconds"`
+	MaxLength     int `json:"MaxLength"`
+}
+
+// ValidStreamName reports whether name follows StreamNameRule.
+func ValidStreamName(name string) bool {
+	if name == "" || len(name) > maxStreamNameLength || name == "." || name == ".." {
+		return false
+	}
+	for i := range len(name) {
+		c := name[i]
+		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.') {
+			return false
+		}
+	}
+	return true
+}
+
+// StreamSubscription returns the subscription to the named stream. Names are case-sensitive.
+func (s *Specification) StreamSubscription(name string) (StreamSubscription, bool) {
+	for _, subscription := range s.SubscribeStreams {
+		if subscription.Name == name {
+			return subscription, true
+		}
+	}
+	return StreamSubscription{}, false
+}
+
+// readStreams reads the stream annotations into spec, whose DefaultVisibility and TCPOnly must be set.
+func (a annotationSet) readStreams(spec *Specification) {
+	const key = AnnotationSubscribeStream
+	maxAge := cmp.Or(a.readDuration(AnnotationStreamMaxAge), DefaultStreamMaxAge)
+	maxLength := a.whole(AnnotationStreamMaxLength, DefaultStreamMaxLength, atLeast(1, ""))
+	items := a.stringList(key)
+	for _, item := range items {
+		name, visibility, ok := cutVisibilityPrefix(item)
+		if !ok {
+			name, visibility = item, spec.DefaultVisibility
+		}
+		earlier, isRepeated := spec.StreamSubscription(name)
+		switch {
+		case !ValidStreamName(name):
+			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:", StreamNameRule)
+		case isRepeated && earlier.Visibility != visibility:
+			a.diag.addProblem(key, item, "one visibility for the stream %s, which is listed twice", name)
+		case !isRepeated:
+			spec.SubscribeStreams = append(spec.SubscribeStreams, StreamSubscription{
+				Name: name, Visibility: visibility, MaxAgeSeconds: int(maxAge / time.Second), MaxLength: maxLength,
+			})
+		}
+	}
+	if spec.TCPOnly && len(items) > 0 {
+		spec.SubscribeStreams = nil
+		a.diag.addWarning("%s is ignored: messages are HTTP requests, and %s has only TCP ports; add an HTTP port to it",
+			key, AnnotationListen)
+	}
+	for _, retentionKey := range []string{AnnotationStreamMaxAge, AnnotationStreamMaxLength} {
+		if _, isSet := a.text(retentionKey); isSet && len(items) == 0 {
+			a.diag.addWarning("%s has no effect: it applies to the streams in %s, which is not set", retentionKey, key)
+		}
+	}
+	spec.StreamsUnknown = a.hasMisspelledStreamKey()
+}
+
+// hasMisspelledStreamKey reports whether an unknown annotation resembles one of the stream annotations.
+func (a annotationSet) hasMisspelledStreamKey() bool {
+	for key := range a.values {
+		isOurs := strings.HasPrefix(strings.ToLower(key), "slim")
+		if !isOurs || slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key) {
+			continue
+		}
+		switch typed.ClosestMatch(key, functionKeys) {
+		case AnnotationSubscribeStream, AnnotationStreamMaxAge, AnnotationStreamMaxLength:
+			return true
+		}
+	}
+	return false
+}
