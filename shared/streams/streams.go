@@ -1,0 +1,103 @@
+// Package streams defines the HTTP contract of streams, which are durable events: the limits, the message IDs, the
+// JSON bodies and the errors that the edge, the queue and the CLI share. The field names are those of SlimFaas for
+// .NET, except where they are marked as extensions.
+package streams
+
+import "time"
+
+// MaxBodyBytes is the size of the largest message body.
+const MaxBodyBytes = 14 << 20
+
+// The default and the largest number of items on a page.
+const (
+	DefaultPageSize = 100
+	MaxPageSize     = 500
+)
+
+// Published is the response to a publisher.
+type Published struct {
+	Stream    string `json:"Stream"`
+	MessageID string `json:"MessageId"`
+}
+
+// Snapshot says when a response was read from the queue's state.
+type Snapshot struct {
+	CapturedAt time.Time `json:"CapturedAt"`
+	// Revision increases with every change of the queue's state, not only with changes of this stream.
+	Revision uint64 `json:"Revision"`
+}
+
+// Page is one page of a list. NextCursor is nil on the last page, and otherwise the "after" parameter for the next.
+type Page[T any] struct {
+	Items      []T     `json:"Items"`
+	NextCursor *string `json:"NextCursor"`
+	Snapshot
+}
+
+// Stream describes a stream. The times and message IDs are nil while it retains no message.
+type Stream struct {
+	Name                 string     `json:"Name"`
+	Visibility           string     `json:"Visibility"` // Public or Private
+	RetainedMessageCount uint64     `json:"RetainedMessageCount"`
+	VisibleFunctionCount int        `json:"VisibleFunctionCount"` // the subscriptions that the caller may see
+	OldestAppendedAt     *time.Time `json:"OldestAppendedAt"`
+	NewestAppendedAt     *time.Time `json:"NewestAppendedAt"`
+	MaxAgeSeconds        int64      `json:"MaxAgeSeconds"`
+	MaxLength            uint64     `json:"MaxLength"`
+	EarliestMessageID    *string    `json:"EarliestMessageId"`
+	LatestMessageID      *string    `json:"LatestMessageId"`
+	// Generation is the first part of the stream's message IDs. It differs from that of a deleted stream of this name.
+	Generation   string `json:"Generation"`
+	Availability string `json:"Availability"` // always Available
+	// Namespace (extension) owns a private stream. It is empty for SlimFaas's own namespace and for a public stream.
+	Namespace string `json:"Namespace"`
+	// RetainedBytes (extension) is what the stream's messages count against QUEUE_STREAM_BYTES.
+	RetainedBytes uint64 `json:"RetainedBytes"`
+	// Functions and Refused (extensions) are set only if the request had details=true.
+	Functions []Subscription `json:"Functions,omitempty"`
+	Refused   []Refusal      `json:"Refused,omitempty"`
+	Snapshot
+}
+
+// Refusal is a function that asks for a stream but is not subscribed to it.
+type Refusal struct {
+	Function string `json:"Function"`
+	Reason   string `json:"Reason"`
+}
+
+// Message describes a message, without its body.
+type Message struct {
+	ID          string    `json:"Id"`
+	AppendedAt  time.Time `json:"AppendedAt"`
+	ContentType *string   `json:"ContentType"`
+	PayloadSize uint64    `json:"PayloadSize"` // of the body, in bytes
+	Snapshot
+}
+
+// Subscription describes a function's position in a stream.
+type Subscription struct {
+	Stream   string `json:"Stream"`
+	Function string `json:"Function"`
+	Active   bool   `json:"Active"`
+	// Generation differs from that of the function's earlier subscriptions to the stream.
+	Generation string `json:"Generation"`
+	// StartSequence is the number of the last message before the subscription began.
+	StartSequence uint64 `json:"StartSequence"`
+	// AcknowledgedThrough is the number up to which every message is done, and LastAcknowledged the highest number
+	// of a message that is done.
+	AcknowledgedThrough uint64 `json:"AcknowledgedThrough"`
+	LastAcknowledged    uint64 `json:"LastAcknowledged"`
+	// RetentionGapCount counts the messages that left the stream before the function had them.
+	RetentionGapCount uint64 `json:"RetentionGapCount"`
+	// Lag counts the retained messages that are not acknowledged. PendingCount is the part of it that has had an
+	// attempt, and the next three counts are parts of PendingCount. RunnableCount is Lag without FailedCount.
+	Lag                     uint64 `json:"Lag"`
+	PendingCount            uint64 `json:"PendingCount"`
+	WaitingForCallbackCount uint64 `json:"WaitingForCallbackCount"`
+	RetryScheduledCount     uint64 `json:"RetryScheduledCount"`
+	FailedCount             uint64 `json:"FailedCount"`
+	RunnableCount           uint64 `json:"RunnableCount"`
+	// LastStatus is the HTTP status of the function's latest response, or nil.
+	LastStatus *uint32 `json:"LastStatus"`
+	Snapshot
+}
