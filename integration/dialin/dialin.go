@@ -12,6 +12,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,9 +47,11 @@ type Config struct {
 }
 
 // Call is an async call, an event, or the request line and header of a sync call. ElementID is the id of an
-// async call. TryNumber counts its delivery attempts, and IsLastTry is set on the final one.
+// async call. TryNumber counts its delivery attempts, and IsLastTry is set on the final one. An async call
+// that delivers a stream message has StreamName and MessageID.
 type Call struct {
 	ElementID, EventName, Method, Path, Query string
+	StreamName, MessageID                     string
 	Headers                                   map[string][]string
 	Body                                      []byte
 	IsLastTry                                 bool
@@ -225,6 +229,7 @@ type envelope struct {
 		Call
 		Success             bool
 		Error, ConnectionID string
+		Capabilities        []string
 	}
 }
 
@@ -260,6 +265,9 @@ func (w *Worker) registerAndServe(conn *wsConn, url string) error {
 		case !isRegistered && !msg.Payload.Success:
 			w.updateHistory(func(h *History) { h.Refusal = msg.Payload.Error })
 			return nil
+		case !isRegistered && w.hasStreams() && !slices.Contains(msg.Payload.Capabilities, "streams-v1"):
+			w.updateHistory(func(h *History) { h.Refusal = "the edge does not support streams-v1" })
+			return nil
 		case !isRegistered:
 			isRegistered = true
 			w.recordRegistration(url, msg.Payload.ConnectionID)
@@ -269,6 +277,12 @@ func (w *Worker) registerAndServe(conn *wsConn, url string) error {
 			w.handleEnvelope(conn, &msg)
 		}
 	}
+}
+
+// hasStreams reports whether the worker's configuration subscribes to a stream.
+func (w *Worker) hasStreams() bool {
+	var configuration struct{ SubscribeStreams []json.RawMessage }
+	return json.Unmarshal([]byte(w.Configuration), &configuration) == nil && len(configuration.SubscribeStreams) > 0
 }
 
 func (w *Worker) recordRegistration(url, connectionID string) {
@@ -290,12 +304,17 @@ func (w *Worker) handleEnvelope(conn *wsConn, msg *envelope) {
 		if call.ElementID == "" || call.Method == "" || call.Headers == nil {
 			w.recordProtocolViolation("an async call lacks a field: %+v", call)
 		}
+		isStreamMessage := call.StreamName != ""
+		if isStreamMessage != (call.MessageID != "") || isStreamMessage != strings.HasPrefix(call.ElementID, "stream_") {
+			w.recordProtocolViolation("a stream message lacks a field: %q %q %q",
+				call.ElementID, call.StreamName, call.MessageID)
+		}
 		go func() {
 			status := 500
 			if w.Async != nil {
 				status = w.Async(call)
 			}
-			if status != 202 {
+			if status != 202 || isStreamMessage { // clients report a 202 only for stream messages
 				_ = conn.sendResult(call.ElementID, status) // the result is lost if the connection is gone
 			}
 		}()

@@ -4,8 +4,10 @@ package callid
 
 import (
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -33,6 +35,25 @@ func Parse(s string) (ID, error) {
 	}
 	id, err := uuid.Parse(s)
 	if err != nil {
+		return ID{}, ErrInvalid
+	}
+	return ID(id), nil
+}
+
+// streamPrefix starts the element ID of a call that delivers a stream message.
+const streamPrefix = "stream_"
+
+// StreamElementID returns the ID as a subscriber of a stream sees it: "stream_" and 32 hexadecimal digits.
+func (id ID) StreamElementID() string { return streamPrefix + hex.EncodeToString(id[:]) }
+
+// ParseElementID parses the canonical form of an ID, or that of StreamElementID.
+func ParseElementID(s string) (ID, error) {
+	digits, isStream := strings.CutPrefix(s, streamPrefix)
+	if !isStream {
+		return Parse(s)
+	}
+	id, err := hex.DecodeString(digits)
+	if err != nil || len(id) != len(ID{}) {
 		return ID{}, ErrInvalid
 	}
 	return ID(id), nil

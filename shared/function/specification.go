@@ -38,6 +38,9 @@ type Specification struct {
 	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
 	// annotation is misspelled or an older scaler wrote the specification. Only the scaler needs it.
 	StreamsUnknown bool `json:"-"`
+	// JoinsStreamsOnly (extension) is true for an external worker with subscriptions. It may join public streams,
+	// but neither creates a stream nor changes its retention.
+	JoinsStreamsOnly bool `json:"JoinsStreamsOnly,omitempty"`
 	// DefaultVisibility applies to the paths that match no rule in PathsStartWithVisibility.
 	DefaultVisibility        Visibility    `json:"DefaultVisibility"`
 	PathsStartWithVisibility []PathRule    `json:"PathsStartWithVisibility,omitempty"`

@@ -26,12 +26,13 @@ const (
 type WorkerVerdict int32
 
 const (
-	WorkerVerdict_WORKER_VERDICT_UNSPECIFIED   WorkerVerdict = 0 // temporarily rejected; see not_now
-	WorkerVerdict_WORKER_VERDICT_REGISTERED    WorkerVerdict = 1
-	WorkerVerdict_WORKER_VERDICT_WORKLOAD      WorkerVerdict = 2 // a workload has the name
-	WorkerVerdict_WORKER_VERDICT_CONFIGURATION WorkerVerdict = 3 // the other workers have another configuration
-	WorkerVerdict_WORKER_VERDICT_NAMESPACE     WorkerVerdict = 4 // the name belongs to another namespace
-	WorkerVerdict_WORKER_VERDICT_STORED_CALLS  WorkerVerdict = 5 // calls or dead letters of an absent workload are stored under the name
+	WorkerVerdict_WORKER_VERDICT_UNSPECIFIED     WorkerVerdict = 0 // temporarily rejected; see not_now
+	WorkerVerdict_WORKER_VERDICT_REGISTERED      WorkerVerdict = 1
+	WorkerVerdict_WORKER_VERDICT_WORKLOAD        WorkerVerdict = 2 // a workload has the name
+	WorkerVerdict_WORKER_VERDICT_CONFIGURATION   WorkerVerdict = 3 // the other workers have another configuration
+	WorkerVerdict_WORKER_VERDICT_NAMESPACE       WorkerVerdict = 4 // the name belongs to another namespace
+	WorkerVerdict_WORKER_VERDICT_STORED_CALLS    WorkerVerdict = 5 // calls or dead letters of an absent workload are stored under the name
+	WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT WorkerVerdict = 6 // a stream has another visibility, or belongs to another namespace
 )
 
 // Enum value maps for WorkerVerdict.
@@ -43,14 +44,16 @@ var (
 		3: "WORKER_VERDICT_CONFIGURATION",
 		4: "WORKER_VERDICT_NAMESPACE",
 		5: "WORKER_VERDICT_STORED_CALLS",
+		6: "WORKER_VERDICT_STREAM_CONFLICT",
 	}
 	WorkerVerdict_value = map[string]int32{
-		"WORKER_VERDICT_UNSPECIFIED":   0,
-		"WORKER_VERDICT_REGISTERED":    1,
-		"WORKER_VERDICT_WORKLOAD":      2,
-		"WORKER_VERDICT_CONFIGURATION": 3,
-		"WORKER_VERDICT_NAMESPACE":     4,
-		"WORKER_VERDICT_STORED_CALLS":  5,
+		"WORKER_VERDICT_UNSPECIFIED":     0,
+		"WORKER_VERDICT_REGISTERED":      1,
+		"WORKER_VERDICT_WORKLOAD":        2,
+		"WORKER_VERDICT_CONFIGURATION":   3,
+		"WORKER_VERDICT_NAMESPACE":       4,
+		"WORKER_VERDICT_STORED_CALLS":    5,
+		"WORKER_VERDICT_STREAM_CONFLICT": 6,
 	}
 )
 
@@ -178,7 +181,10 @@ type WorkerFunction struct {
 	// holder is who registered the name: "key:" and the holder of an API key, or "external". It is empty for internal
 	// callers, which count by namespace. No command reads it. Older nodes keep it as an unknown field, which they encode
 	// last, so new fields must have higher numbers for all nodes to store the same bytes.
-	Holder        string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
+	Holder string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
+	// lists_streams is set by an edge that reads a worker's stream subscriptions. An older edge ignores them, so a
+	// registration without this field ends no subscription. No command reads it.
+	ListsStreams  bool `protobuf:"varint,8,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +266,13 @@ func (x *WorkerFunction) GetHolder() string {
 		return x.Holder
 	}
 	return ""
+}
+
+func (x *WorkerFunction) GetListsStreams() bool {
+	if x != nil {
+		return x.ListsStreams
+	}
+	return false
 }
 
 type WorkerJoin struct {
@@ -779,7 +792,7 @@ const file_workers_proto_rawDesc = "" +
 	"\x04edge\x18\x04 \x01(\tR\x04edge\x12\x1f\n" +
 	"\vmax_message\x18\x05 \x01(\x04R\n" +
 	"maxMessage\x12\x16\n" +
-	"\x06silent\x18\x06 \x01(\bR\x06silent\"\xe7\x01\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\"\x8c\x02\n" +
 	"\x0eWorkerFunction\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12$\n" +
@@ -788,7 +801,8 @@ const file_workers_proto_rawDesc = "" +
 	"\runtil_unix_ms\x18\x05 \x01(\x03R\vuntilUnixMs\x12\x1f\n" +
 	"\vmax_message\x18\x06 \x01(\x04R\n" +
 	"maxMessage\x12\x16\n" +
-	"\x06holder\x18\a \x01(\tR\x06holder\"\x91\x01\n" +
+	"\x06holder\x18\a \x01(\tR\x06holder\x12#\n" +
+	"\rlists_streams\x18\b \x01(\bR\flistsStreams\"\x91\x01\n" +
 	"\n" +
 	"WorkerJoin\x12+\n" +
 	"\x06worker\x18\x01 \x01(\v2\x13.slimfaas.v1.WorkerR\x06worker\x127\n" +
@@ -825,14 +839,15 @@ const file_workers_proto_rawDesc = "" +
 	"\x06forget\x18\x03 \x03(\tR\x06forget\x12+\n" +
 	"\x04join\x18\x04 \x01(\v2\x17.slimfaas.v1.WorkerJoinR\x04join\x12?\n" +
 	"\tsucceeded\x18\x05 \x01(\v2!.slimfaas.v1.EndWorkerCallRequestR\tsucceeded\x12\x17\n" +
-	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs*\xcc\x01\n" +
+	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs*\xf0\x01\n" +
 	"\rWorkerVerdict\x12\x1e\n" +
 	"\x1aWORKER_VERDICT_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19WORKER_VERDICT_REGISTERED\x10\x01\x12\x1b\n" +
 	"\x17WORKER_VERDICT_WORKLOAD\x10\x02\x12 \n" +
 	"\x1cWORKER_VERDICT_CONFIGURATION\x10\x03\x12\x1c\n" +
 	"\x18WORKER_VERDICT_NAMESPACE\x10\x04\x12\x1f\n" +
-	"\x1bWORKER_VERDICT_STORED_CALLS\x10\x052\x94\x02\n" +
+	"\x1bWORKER_VERDICT_STORED_CALLS\x10\x05\x12\"\n" +
+	"\x1eWORKER_VERDICT_STREAM_CONFLICT\x10\x062\x94\x02\n" +
 	"\rWorkerService\x12V\n" +
 	"\rChangeWorkers\x12!.slimfaas.v1.ChangeWorkersRequest\x1a\".slimfaas.v1.ChangeWorkersResponse\x12S\n" +
 	"\fWatchWorkers\x12 .slimfaas.v1.WatchWorkersRequest\x1a!.slimfaas.v1.WatchWorkersResponse\x12V\n" +

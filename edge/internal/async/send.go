@@ -122,7 +122,7 @@ func (d *Deliverer) sendRequest(
 	}
 	lease.MarkResponded()
 	// ANSWERED means that the function responded, with any status. Answer, below, is the response to store.
-	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
+	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, resp.Refusal)
 	result.Status = uint32(resp.Status)
 	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.IsSuccess(resp.Status) {
 		result.Error = function.ExplainUnsuccessfulStatus("DefaultAsync", resp.Status, resp.Redirect)

@@ -19,3 +19,7 @@ const (
 	// StatusEventWithheld means that the event is private and the worker is external.
 	StatusEventWithheld = http.StatusForbidden
 )
+
+// HeaderRefusal is set on a response that a worker's edge makes in place of the worker, and says why the worker did
+// not get the request.
+const HeaderRefusal = "Slimfaas-Refusal"

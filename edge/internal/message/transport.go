@@ -33,6 +33,7 @@ type Response struct {
 	Status     int
 	RetryAfter string // the Retry-After header, unparsed
 	Redirect   string // the location of a 3xx response, for display; may be empty
+	Refusal    string // why a worker's edge did not pass the request on; may be empty
 	// Stored is the response for the caller to fetch later. It is nil unless SendCall was given a
 	// Reservation.
 	Stored *wire.StoredAnswer
@@ -115,6 +116,9 @@ func (s *sendState) advanceToNextRequest() {
 
 func (s *sendState) handleResponse(resp *http.Response) {
 	s.response = Response{Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After")}
+	if resp.StatusCode >= 400 && s.spec.MaxMessage > 0 { // only functions of workers have a message limit
+		s.response.Refusal = resp.Header.Get(HeaderRefusal)
+	}
 	if resp.StatusCode >= 300 && resp.StatusCode <= 399 {
 		s.handleRedirect(resp)
 	}

@@ -61,9 +61,9 @@ type call struct {
 	id            string // the call ID that the worker sees; empty for an event
 	method        string
 	messagePrefix protocol.MessagePrefix // the JSON that precedes the body of an async call or event
-	// isWithheldEvent is set for a private event addressed to an external worker (one that is not authorized
-	// for its function name, but was let in by EDGE_WORKERS_OPEN), which must not receive it.
-	isWithheldEvent bool
+	// isWithheld is set for a private event or stream message addressed to an external worker (one that is not
+	// authorized for its function name, but was let in by EDGE_WORKERS_OPEN), which must not receive it.
+	isWithheld bool
 
 	responseDeadline time.Time   // for the response header; zero if none
 	sendMu           sync.Mutex  // held by Send, which Close interrupts
@@ -111,13 +111,17 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	ca.id = internalHeader.Get(message.HeaderCallID)
 	if ca.id != "" {
 		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
-		ca.kind = kindAsync
-		ca.messagePrefix = r.AsyncPrefix(ca.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
-	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
-		if ca.conn.isExternal() {
-			ca.isWithheldEvent = internalHeader.Get(message.HeaderEventPublic) != "true"
-			removeCredentials(r)
+		origin := protocol.StreamOrigin{
+			StreamName: internalHeader.Get(message.HeaderStreamName),
+			MessageID:  internalHeader.Get(message.HeaderStreamMessageID),
 		}
+		if origin.StreamName != "" {
+			ca.restrictIfExternal(r, internalHeader)
+		}
+		ca.kind = kindAsync
+		ca.messagePrefix = r.AsyncPrefix(ca.id, origin, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
+	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
+		ca.restrictIfExternal(r, internalHeader)
 		ca.kind, ca.messagePrefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
 		ca.id = uuid.NewString()
@@ -134,13 +138,16 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 		return false, errAborted
 	}
 	request := ca.buildRequest(&h)
-	if ca.isWithheldEvent {
-		ca.respondWithStatus(message.StatusEventWithheld)
+	if ca.isWithheld {
+		ca.refuse(message.StatusEventWithheld, "an external worker gets only public messages")
 		return true, nil
 	}
 	if ca.kind != kindSync &&
 		(h.ContentLength < 0 || ca.messagePrefix.MessageSize(h.ContentLength) > ca.conn.maxMessageBytes) {
-		ca.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
+		// The worker's client would close the connection.
+		ca.refuse(http.StatusRequestEntityTooLarge, fmt.Sprintf("the message is too large for the worker: it has %d bytes "+
+			"and the limit is %d; if the client supports more, add ?maxMessage=BYTES to the worker's URL",
+			ca.messagePrefix.MessageSize(max(h.ContentLength, 0)), ca.conn.maxMessageBytes))
 		return true, nil
 	}
 	if err := ca.acquireSlot(); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -324,6 +331,13 @@ func (ca *call) hasOutcome() bool {
 // an outcome.
 func (ca *call) respondWithStatus(status int) bool {
 	return ca.setOutcome(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
+}
+
+// refuse responds on behalf of a worker that must not get the request, with the reason in message.HeaderRefusal.
+func (ca *call) refuse(status int, reason string) {
+	ca.setOutcome(&http.Response{
+		StatusCode: status, Header: http.Header{message.HeaderRefusal: {reason}}, Body: http.NoBody,
+	}, nil)
 }
 
 // fail sets the outcome to err, or truncates the response body with err if the response has begun.

@@ -62,6 +62,7 @@ type conn struct {
 
 	function                  *wire.WorkerFunction // the function that the worker serves; nil until it registers
 	external                  bool                 // not authorized for its function name; see isExternal
+	hasStreams                bool                 // the worker subscribes to a stream
 	maxCalls                  int                  // number of concurrency slots
 	syncTimeout, asyncTimeout time.Duration        // the function's HttpTimeout for sync and for async calls
 

@@ -1,15 +1,18 @@
 package worker
 
 import (
+	"net/http"
+
+	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // A worker is external if it is not authorized to serve its function name, and was admitted only because the
-// setting EDGE_WORKERS_OPEN lets anyone register an unused name. An external worker gets only events that the
-// publishing edge has marked as public, and gets them without credentials. The edge to which the worker is
-// connected enforces these rules, because no other edge knows that the worker is external.
+// setting EDGE_WORKERS_OPEN lets anyone register an unused name. An external worker gets only events and
+// stream messages that the sending edge has marked as public, and gets them without credentials. The edge to which
+// the worker is connected enforces these rules, because no other edge knows that the worker is external.
 
 // authorize decides whether the caller may register functionName, and whether it is then an external worker.
 // If it may not, refusalReason is not empty.
@@ -37,8 +40,13 @@ func (i Identity) nameQuotaOwner() string {
 	return ""
 }
 
-// removeCredentials deletes the publisher's credentials, and the proxy headers, which can carry tokens too.
-func removeCredentials(r protocol.Request) {
+// restrictIfExternal applies the rules for external workers to an event or a stream message. It withholds a private
+// one, and deletes the publisher's credentials and the proxy headers, which can carry tokens too.
+func (ca *call) restrictIfExternal(r protocol.Request, internalHeader http.Header) {
+	if !ca.conn.isExternal() {
+		return
+	}
+	ca.isWithheld = internalHeader.Get(message.HeaderEventPublic) != "true"
 	for name := range r.Headers {
 		if name == "Authorization" || name == "Cookie" || header.IsForwardingHeader(name) {
 			delete(r.Headers, name)

@@ -44,14 +44,16 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	}
 	if isExternal {
 		c.warnPrivateSubscriptions(r)
+		r.Spec.JoinsStreamsOnly = len(r.Spec.SubscribeStreams) > 0
 	}
 	c.mu.Lock()
 	c.external = isExternal
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.identity.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
 		// Holder is the party whose quota of function names this name counts against.
-		Holder: c.identity.nameQuotaOwner(),
+		Holder: c.identity.nameQuotaOwner(), ListsStreams: true,
 	}
+	c.hasStreams = len(r.Spec.SubscribeStreams) > 0
 	c.maxCalls = r.Spec.NumberParallelRequestPerPod
 	c.syncTimeout = time.Duration(max(1, r.Spec.Configuration.DefaultSync.HttpTimeout)) * time.Second
 	c.asyncTimeout = time.Duration(r.Spec.Configuration.DefaultAsync.HttpTimeout) * time.Second
@@ -73,6 +75,8 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 			"purge the dead letters.", ""
 	case wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION:
 		return fmt.Sprintf(protocol.RefusalConfigMismatch, r.OriginalName), ""
+	case wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT:
+		return protocol.RefusalStreamConflict, ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
 		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers or pending calls. "+
 			"Choose another name.", r.OriginalName), ""
@@ -86,6 +90,9 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 		return "", ""
 	case <-timeout.C:
 	case <-c.ctx.Done():
+	}
+	if c.hasStreams {
+		return "", "no scaler that supports streams has added the worker to the function table yet; try again"
 	}
 	return "", "no scaler has added the worker to the function table yet; try again"
 }
@@ -134,13 +141,23 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 		}
 		// A worker's instance in the function table is the ID of its connection.
 		if c := h.connByID(r.GetInstance()); c != nil {
-			c.listedInFunctionTable.Send()
+			c.noteListed(record)
 			listedConns = append(listedConns, c)
 		} else {
 			h.scheduleUnregister(r.GetInstance())
 		}
 	}
 	h.updateStandby(record, listedConns)
+}
+
+// noteListed tells register that the function table lists the worker. A record from an older scaler does not count
+// for a worker with streams, because it starts no subscription and the worker would miss messages without knowing.
+func (c *conn) noteListed(record *wire.FunctionRecord) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.hasStreams || record.GetListsStreams() {
+		c.listedInFunctionTable.Send()
+	}
 }
 
 // syncRegistrations sends pending registrations and unregistrations, which the queue calls joins and leaves,
@@ -304,7 +321,7 @@ func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bo
 // submitResult sends the queue the result of an async call for which no attempt is waiting on this
 // connection. It blocks while maxPendingResults results of the worker are in flight.
 func (c *conn) submitResult(callID string, status int) {
-	id, err := callid.Parse(callID)
+	id, err := callid.ParseElementID(callID)
 	if err != nil {
 		return
 	}

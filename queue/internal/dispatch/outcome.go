@@ -120,9 +120,9 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:
-		return raftcmd.Finish{
-			Outcome: raftcmd.OutcomeDead, Status: result.status, Error: fmt.Sprintf("status %d is not retried", result.status),
-		}
+		// There is a reason if a worker's edge responded in place of the worker.
+		reason := cmp.Or(result.reason, fmt.Sprintf("status %d is not retried", result.status))
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	}
 }
 

@@ -51,7 +51,8 @@ func (d *disconnectedFunctions) markRecent(name string) {
 func (d *disconnectedFunctions) put(record *wire.WorkerFunction) bool {
 	name, old := record.GetName(), d.records[record.GetName()]
 	if old != nil && old.GetUntilUnixMs() == record.GetUntilUnixMs() && old.GetNamespace() == record.GetNamespace() &&
-		old.GetMaxMessage() == record.GetMaxMessage() && slices.Equal(old.GetSpecification(), record.GetSpecification()) {
+		old.GetMaxMessage() == record.GetMaxMessage() && old.GetListsStreams() == record.GetListsStreams() &&
+		slices.Equal(old.GetSpecification(), record.GetSpecification()) {
 		return false
 	}
 	if d.records == nil {
@@ -62,7 +63,7 @@ func (d *disconnectedFunctions) put(record *wire.WorkerFunction) bool {
 	}
 	record = &wire.WorkerFunction{
 		Name: name, Namespace: record.GetNamespace(), Specification: d.lastSpec,
-		UntilUnixMs: record.GetUntilUnixMs(), MaxMessage: record.GetMaxMessage(),
+		UntilUnixMs: record.GetUntilUnixMs(), MaxMessage: record.GetMaxMessage(), ListsStreams: record.GetListsStreams(),
 	}
 	d.records[name], d.nextExpiryUnixMs = record, min(d.nextExpiryUnixMs, record.GetUntilUnixMs())
 	d.markChanged(name)

@@ -108,15 +108,11 @@ func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
 		}
 		list.Functions = append(list.Functions, &wire.WorkerFunction{
 			Name: record.GetName(), Namespace: record.GetNamespace(), Specification: record.GetSpecification(),
+			// An older scaler drops the subscriptions from a specification. The queue's list will have them.
+			ListsStreams: record.GetListsStreams(),
 		})
 	}
 	s.applyWorkerList(list)
-	for _, record := range records {
-		// An older scaler drops the subscriptions from a specification. The queue's list will have them.
-		if fn := s.workerFunctions[record.GetName()]; fn != nil && !record.GetListsStreams() {
-			fn.Spec.StreamsUnknown = true
-		}
-	}
 	s.snapshot = nil
 }
 
@@ -154,6 +150,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		fn.Replicas = append(fn.Replicas, r)
 	}
 	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) // edges enforce this limit
+	spec.StreamsUnknown = !record.GetListsStreams()
 	fn.Spec = &spec
 	return fn
 }

@@ -1,6 +1,7 @@
 package workload_test
 
 import (
+	"cmp"
 	"log/slog"
 	"testing"
 	"time"
@@ -67,5 +68,29 @@ func TestInheritedWorkersLastUntilQueueResponds(t *testing.T) {
 	newLeader.InheritWorkers([]*wire.FunctionRecord{buildRecord(oldLeader)})
 	if newLeader.Snapshot().Functions["thumbs"] != nil {
 		t.Error("the inherited table took precedence over the queue")
+	}
+}
+
+// A record may end subscriptions only if the edge that registered the worker knows streams.
+func TestWorkerRecordListsStreamsOnlyIfItsEdgeDoes(t *testing.T) {
+	spec := function.Default()
+	spec.SubscribeStreams = []function.StreamSubscription{{Name: "orders", MaxAgeSeconds: 60, MaxLength: 5}}
+	for _, isConnected := range []bool{true, false} {
+		set, list := newSetAndWorkerList("slimfaas")
+		if !isConnected {
+			list.Workers = nil
+		}
+		for _, listsStreams := range []bool{true, false, true} {
+			list.Functions = []*wire.WorkerFunction{
+				{Name: "thumbs", Specification: function.Encode(spec), ListsStreams: listsStreams},
+			}
+			set.UpdateWorkers(list)
+			fn := cmp.Or(set.Snapshot().Functions["thumbs"], set.WorkerFunction("thumbs"))
+			record := publisher.BuildRecord(fn, 0, "", nil, func(string, string) bool { return false })
+			published, err := function.Decode(record.GetSpecification())
+			if err != nil || record.GetListsStreams() != listsStreams || len(published.SubscribeStreams) != 1 {
+				t.Errorf("connected %t, listing streams %t: got %v, %v", isConnected, listsStreams, record, err)
+			}
+		}
 	}
 }

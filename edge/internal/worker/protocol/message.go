@@ -106,11 +106,15 @@ type registerResponse struct {
 	Success      bool    `json:"success"`
 	Error        *string `json:"error"`
 	ConnectionID string  `json:"connectionId"`
+	// Capabilities lists the optional parts of the protocol that the edge supports. Clients fail on null.
+	Capabilities []string `json:"capabilities,omitempty"`
 }
 
 // AcceptReply returns the successful reply to a Register message. id is the connection's ID.
 func (m Message) AcceptReply(id string) []byte {
-	return encodeMessage(RegisterResponse, m.CorrelationID, registerResponse{Success: true, ConnectionID: id})
+	return encodeMessage(RegisterResponse, m.CorrelationID, registerResponse{
+		Success: true, ConnectionID: id, Capabilities: []string{"streams-v1"},
+	})
 }
 
 // RefuseReply returns the negative reply to a Register message. Clients treat it as permanent and do not retry.
@@ -156,15 +160,22 @@ func (p MessagePrefix) MessageSize(bodySize int64) int64 {
 	return int64(len(p) + base64.StdEncoding.EncodedLen(int(bodySize)) + len(MessageSuffix))
 }
 
+// StreamOrigin names the stream message that an async call delivers. It is zero for any other call.
+type StreamOrigin struct {
+	StreamName string `json:"streamName,omitempty"`
+	MessageID  string `json:"messageId,omitempty"`
+}
+
 // AsyncPrefix returns the message prefix for an async call. Attempts are numbered from 0.
-func (r Request) AsyncPrefix(callID string, attempt int, isLastAttempt bool) MessagePrefix {
+func (r Request) AsyncPrefix(callID string, origin StreamOrigin, attempt int, isLastAttempt bool) MessagePrefix {
 	return encodePrefix(AsyncCall, callID, struct {
 		ElementID string `json:"elementId"`
+		StreamOrigin
 		Request
 		IsLastTry bool   `json:"isLastTry"`
 		TryNumber int    `json:"tryNumber"`
 		Body      string `json:"body"`
-	}{ElementID: callID, Request: r, IsLastTry: isLastAttempt, TryNumber: attempt})
+	}{ElementID: callID, StreamOrigin: origin, Request: r, IsLastTry: isLastAttempt, TryNumber: attempt})
 }
 
 // EventPrefix returns the message prefix for an event.

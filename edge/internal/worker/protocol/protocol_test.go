@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -75,6 +76,8 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 		`{"configuration":"a"}`,
 		`{"numberParallelRequest":1}`, `{"numberParallelRequestPerPod":1}`,
 		`{"replicasStartAsSoonAsOneFunctionRetrieveARequest":true}`,
+		`{"subscribeStreams":["a"]}`, `{"subscribeStreams":[{"name":"a","visibility":"Private"}]}`,
+		`{"subscribeStreams":["a"],"streamMaxAgeSeconds":1}`, `{"subscribeStreams":["a"],"streamMaxLength":1}`,
 	} {
 		fingerprint := string(mustParseRegistration(t, configuration).Fingerprint)
 		if other, duplicate := configByFingerprint[fingerprint]; duplicate {
@@ -91,12 +94,36 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 	}
 }
 
+func TestStreamSubscriptions(t *testing.T) {
+	r := mustParseRegistration(t, `{"defaultVisibility":"Private","streamMaxLength":5,"subscribeStreams":[
+		{"name":"c","visibility":"Publik"},{"name":"b","visibility":null},{"name":"a","visibility":"Public"},"b"]}`)
+	want := []function.StreamSubscription{
+		{Name: "a", Visibility: function.Public, MaxAgeSeconds: 86400, MaxLength: 5},
+		{Name: "b", Visibility: function.Private, MaxAgeSeconds: 86400, MaxLength: 5},
+		{Name: "c", Visibility: function.Private, MaxAgeSeconds: 86400, MaxLength: 5},
+	}
+	if !slices.Equal(r.Spec.SubscribeStreams, want) {
+		t.Errorf("got %+v, want %+v", r.Spec.SubscribeStreams, want)
+	}
+	// Edges of older releases ignore these fields, and must compute the same fingerprint for a worker without streams.
+	withoutStreams := mustParseRegistration(t, `{"subscribeStreams":[],"streamMaxAgeSeconds":5,"streamMaxLength":0}`)
+	if !bytes.Equal(withoutStreams.Fingerprint, mustParseRegistration(t, `{}`).Fingerprint) {
+		t.Error("the retention of no stream changed the fingerprint")
+	}
+}
+
 func TestInvalidRegistrationIsRefusedWithReason(t *testing.T) {
 	for payload, want := range map[string]string{
 		``: RefusalNoName, `null`: RefusalNoName, `{"functionName":7}`: RefusalNoName,
 		`{"functionName":"a/b"}`: "at most 253 letters",
 		`{"functionName":"a","configuration":{"numberParallelRequest":0}}`:   "at least 1",
 		`{"functionName":"a","configuration":{"numberParallelRequest":"x"}}`: "cannot be a JSON string",
+
+		`{"functionName":"a","configuration":{"subscribeStreams":[".."]}}`:                            "1 to 256",
+		`{"functionName":"a","configuration":{"subscribeStreams":[null]}}`:                            "1 to 256",
+		`{"functionName":"a","configuration":{"subscribeStreams":["a"],"streamMaxLength":0}}`:         "at least 1",
+		`{"functionName":"a","configuration":{"subscribeStreams":["a"],"streamMaxAgeSeconds":-1}}`:    "at least 1",
+		`{"functionName":"a","configuration":{"subscribeStreams":["a",{"name":"a","visibility":1}]}}`: "both",
 	} {
 		if _, err := ParseRegistration([]byte(payload)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", payload, err, want)
@@ -109,6 +136,7 @@ func TestInvalidRegistrationIsRefusedWithReason(t *testing.T) {
 func FuzzParseWorkerMessages(f *testing.F) {
 	f.Add([]byte(`{"type":0,"correlationId":"c","payload":{"functionName":"A","configuration":{"configuration":"{}",` +
 		`"subscribeEvents":["a",{"name":"b"}],"pathsStartWithVisibility":{"/a":"Private"},"defaultTrust":1}}}`))
+	f.Add([]byte(`{"type":0,"payload":{"functionName":"a","configuration":{"subscribeStreams":[{"name":"b"}]}}}`))
 	f.Add([]byte(`{"type":3,"payload":{"elementId":"a\"[","statusCode":200}}`))
 	f.Add([]byte(`{"statusCode":200,"headers":{"A":["b"],"C":"d"}}`))
 	f.Add(Frame{Type: ResponseEnd, ID: "a", Length: 7}.Append(nil))
@@ -144,7 +172,10 @@ func FuzzEncodeWorkerMessages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, target, value string, body []byte) {
 		r := NewRequest("POST", target)
 		r.Headers["A"] = []string{value}
-		for _, prefix := range []MessagePrefix{r.AsyncPrefix("id", 3, true), r.EventPrefix("id", "news")} {
+		for _, prefix := range []MessagePrefix{
+			r.AsyncPrefix("id", StreamOrigin{}, 3, true), r.AsyncPrefix("id", StreamOrigin{"orders", "a_1"}, 0, false),
+			r.EventPrefix("id", "news"),
+		} {
 			encoded := string(prefix) + base64.StdEncoding.EncodeToString(body) + MessageSuffix
 			var m struct{ Payload struct{ Body []byte } }
 			err := json.Unmarshal([]byte(encoded), &m)

@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -29,6 +31,7 @@ type Registration struct {
 const (
 	RefusalNoName            = "Invalid register payload: functionName is required."
 	RefusalAlreadyRegistered = "This connection is already registered."
+	RefusalStreamConflict    = "Conflicting Stream configuration."
 	RefusalWorkloadExists    = "Function '%s' is already declared as a Kubernetes deployment. " +
 		"WebSocket clients cannot use the same name as an existing Kubernetes function."
 	RefusalConfigMismatch = "Function '%s' already has registered clients with a different configuration. " +
@@ -52,6 +55,10 @@ type workerConfig struct {
 	// These limit the concurrent calls of the whole function and of one worker, respectively.
 	NumberParallelRequest       int32 `json:"NumberParallelRequest"`
 	NumberParallelRequestPerPod int32 `json:"NumberParallelRequestPerPod"`
+	// The two limits are the retention that the worker asks for in each of its streams.
+	SubscribeStreams    []visibilityRule `json:"SubscribeStreams"`
+	StreamMaxAgeSeconds int64            `json:"StreamMaxAgeSeconds"`
+	StreamMaxLength     int64            `json:"StreamMaxLength"`
 }
 
 // enumValue is the value of a .NET enum, given by name or by number. It is empty if the field was not set.
@@ -82,8 +89,8 @@ func (v enumValue) toVisibility(defaultValue function.Visibility) function.Visib
 	return function.Public
 }
 
-// visibilityRule is an event name or a path with its visibility. Older clients send an event as a bare
-// string.
+// visibilityRule is the name of an event or a stream, or a path, with its visibility. Older clients send an event
+// as a bare string.
 type visibilityRule struct {
 	Name       string    `json:"Name"`
 	Path       string    `json:"Path"`
@@ -132,6 +139,8 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	c, defaults := &request.Configuration, function.Default()
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)
 	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod)
+	c.StreamMaxAgeSeconds = int64(function.DefaultStreamMaxAge / time.Second)
+	c.StreamMaxLength = function.DefaultStreamMaxLength
 	err := json.Unmarshal(payload, &request)
 	r := &Registration{OriginalName: strings.TrimSpace(request.FunctionName)}
 	r.Name = strings.ToLower(r.OriginalName)
@@ -148,10 +157,14 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	case min(c.NumberParallelRequest, c.NumberParallelRequestPerPod) < 1:
 		return nil, errors.New(
 			"Invalid register payload: numberParallelRequest and numberParallelRequestPerPod must be at least 1.")
-	case max(len(c.DependsOn), len(c.SubscribeEvents), len(c.PathsStartWithVisibility)) > maxListLength:
+	case max(len(c.DependsOn), len(c.SubscribeEvents), len(c.SubscribeStreams),
+		len(c.PathsStartWithVisibility)) > maxListLength:
 		return nil, fmt.Errorf("Invalid register payload: a list must have at most %d items.", maxListLength)
 	}
 	r.buildSpec(c)
+	if err := r.addStreams(c); err != nil {
+		return nil, fmt.Errorf("Invalid register payload: %w.", err)
+	}
 	r.Fingerprint = computeFingerprint(r.Spec, c.Configuration)
 	return r, nil
 }
@@ -202,6 +215,35 @@ func (r *Registration) buildSpec(c *workerConfig) {
 	r.Spec = spec
 }
 
+// addStreams adds the stream subscriptions of c to r.Spec, sorted by name.
+func (r *Registration) addStreams(c *workerConfig) error {
+	if len(c.SubscribeStreams) == 0 {
+		return nil
+	}
+	if min(c.StreamMaxAgeSeconds, c.StreamMaxLength) < 1 {
+		return errors.New("streamMaxAgeSeconds and streamMaxLength must be at least 1")
+	}
+	for _, stream := range c.SubscribeStreams {
+		subscription := function.StreamSubscription{
+			Name: strings.TrimSpace(stream.Name), Visibility: stream.Visibility.toVisibility(r.Spec.DefaultVisibility),
+			MaxAgeSeconds: int(min(c.StreamMaxAgeSeconds, math.MaxInt32)), MaxLength: int(min(c.StreamMaxLength, math.MaxInt32)),
+		}
+		earlier, isRepeated := r.Spec.StreamSubscription(subscription.Name)
+		switch {
+		case !function.ValidStreamName(subscription.Name):
+			return fmt.Errorf("a name in subscribeStreams must consist of %s", function.StreamNameRule)
+		case isRepeated && earlier != subscription:
+			return fmt.Errorf("subscribeStreams lists %s as both Public and Private", subscription.Name)
+		case !isRepeated:
+			r.Spec.SubscribeStreams = append(r.Spec.SubscribeStreams, subscription)
+		}
+	}
+	slices.SortFunc(r.Spec.SubscribeStreams, func(a, b function.StreamSubscription) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+	return nil
+}
+
 // computeFingerprint hashes only the settings that the worker sent, so that edges of different releases agree
 // even if their defaults differ.
 func computeFingerprint(s function.Specification, rawConfiguration string) []byte {
@@ -219,6 +261,9 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 	}
 	for _, rule := range paths {
 		_, _ = fmt.Fprintf(h, " path %q %d", rule.Path, rule.Visibility)
+	}
+	for _, stream := range s.SubscribeStreams {
+		_, _ = fmt.Fprintf(h, " stream %q %d %d %d", stream.Name, stream.Visibility, stream.MaxAgeSeconds, stream.MaxLength)
 	}
 	return h.Sum(nil)
 }

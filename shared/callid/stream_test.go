@@ -1,0 +1,25 @@
+package callid_test
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/callid"
+)
+
+func TestParseElementID(t *testing.T) {
+	id := callid.ID{0: 0xab, 15: 1}
+	const want = "stream_ab000000000000000000000000000001"
+	if got := id.StreamElementID(); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	for _, text := range []string{want, id.String()} {
+		if got, err := callid.ParseElementID(text); got != id || err != nil {
+			t.Errorf("%s: got %s, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "stream_", want[7:], want + "00", want[:38], want[:38] + "g", "stream_" + id.String()} {
+		if _, err := callid.ParseElementID(text); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
