@@ -83,7 +83,7 @@ func TestEveryCommandHasGroupAndValidExample(t *testing.T) {
 
 func TestEveryNounHasListAndDelete(t *testing.T) {
 	root := newRootCommand(nil, nil)
-	for _, noun := range []string{"functions", "calls", "jobs", "dead-letters", "data", "workers"} {
+	for _, noun := range []string{"functions", "calls", "jobs", "dead-letters", "data", "workers", "streams"} {
 		for _, verb := range []string{"ls", "list", "rm", "delete"} {
 			if _, rest, err := root.Find([]string{noun, verb}); err != nil || len(rest) > 0 {
 				t.Errorf("slimfaas %s %s is not a command", noun, verb)

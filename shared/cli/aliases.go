@@ -41,7 +41,7 @@ func rename(c *cobra.Command, use, short, example string, aliases ...string) *co
 
 // getCommand returns the `get` command, which offers the listings under the names that kubectl users expect.
 func (cs commandSet) getCommand() *cobra.Command {
-	c := rename(cs.listCommand(), "get [FUNCTION]", "List functions, jobs, calls, dead letters, workers or data",
+	c := rename(cs.listCommand(), "get [FUNCTION]", "List functions, jobs, calls, dead letters, streams, workers or data",
 		"get functions\n  slimfaas get function api -o json\n  slimfaas get jobs")
 	c.AddCommand(
 		rename(cs.listCommand(), "functions [FUNCTION]", `List functions (same as "ls")`, "get functions", "function", "fn"),
@@ -50,6 +50,7 @@ func (cs commandSet) getCommand() *cobra.Command {
 			"cancel"),
 		rename(cs.listDeadLettersCommand(), "dead-letters [FUNCTION]", "List dead letters", "get dead-letters",
 			"dead-letter"),
+		rename(cs.listStreamsCommand(), "streams [STREAM]", "List streams and their subscribers", "get streams", "stream"),
 		rename(cs.listWorkersCommand(), "workers", "List the names of workers", "get workers", "worker"),
 	)
 	data := cs.dataCommand()

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,6 +40,8 @@ type asyncCall struct {
 	// Method and Path are set only in lists.
 	Method string `json:"Method"`
 	Path   string `json:"Path"`
+	// Stream is set if the call delivers a stream message.
+	Stream string `json:"Stream"`
 }
 
 func (c *asyncCall) tableRow() []string {
@@ -97,8 +100,16 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 		return nil
 	}
 	rows := [][]string{header}
+	hasStreams := slices.ContainsFunc(calls, func(call asyncCall) bool { return call.Stream != "" })
+	if hasStreams { // the column comes last, and only if it is needed, so that the others keep their positions
+		rows[0] = append(slices.Clone(header), "STREAM")
+	}
 	for i := range calls {
-		rows = append(rows, calls[i].tableRow()[:len(header)])
+		row := calls[i].tableRow()[:len(header)]
+		if hasStreams {
+			row = append(row, calls[i].Stream)
+		}
+		rows = append(rows, row)
 	}
 	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
 		return err

@@ -33,7 +33,7 @@ func New(name, short string, connect Connect) *cobra.Command {
 		cs.listCommand(), cs.getCommand(), cs.functionsCommand(),
 		cs.topCommand(), cs.explainCommand(), cs.wakeCommand(), cs.sleepCommand(), cs.scaleCommand(),
 		cs.restartCommand(), cs.pauseCommand(), cs.resumeCommand(), cs.wakeAllCommand(),
-		cs.callCommand(), cs.publishCommand(),
+		cs.callCommand(), cs.publishCommand(), cs.streamsCommand(),
 		cs.callsNoun(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsNoun(), cs.workersCommand(), cs.dataCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
 		cs.logsCommand(), cs.clusterCommand(), cs.doctorCommand(),

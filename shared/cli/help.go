@@ -22,7 +22,7 @@ var helpGroups = []struct {
 	{"run", "Run applications on this machine:", []string{"up", "down", "init", "files"}},
 	{"inspect", "Inspect:", []string{"ls", "get", "top", "open", "history", "savings"}},
 	{"troubleshoot", "Troubleshoot:", []string{"doctor", "explain", "logs", "dead-letters", "validate"}},
-	{"call", "Call functions and run jobs:", []string{"call", "calls", "publish", "run", "jobs"}},
+	{"call", "Call functions and run jobs:", []string{"call", "calls", "publish", "streams", "run", "jobs"}},
 	{"control", "Control replicas:", []string{"wake", "sleep", "scale", "restart", "pause", "resume"}},
 	{"stored", "Store data:", []string{"data", "lock"}},
 	{helpGroupSystem, "Manage the installation:", []string{"cluster", "workers", "wake-all", "local"}},

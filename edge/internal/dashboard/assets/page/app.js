@@ -9,9 +9,11 @@ import { Filters, Table, afterPaint, filterAndSort, numericColumns, pageSize } f
 
 // The components that are loaded after the first render. Until then, they render nothing.
 const nothing = () => null;
-const parts = { BulkActions: nothing, Data: nothing, FunctionDetails: nothing, Jobs: nothing, Metrics: nothing };
+const parts = {
+  BulkActions: nothing, Data: nothing, FunctionDetails: nothing, Jobs: nothing, Metrics: nothing, Streams: nothing,
+};
 
-const tabs = { "": "Overview", metrics: "Metrics", jobs: "Jobs", data: "Data" };
+const tabs = { "": "Overview", metrics: "Metrics", jobs: "Jobs", data: "Data", streams: "Streams" };
 const sparklineMinutes = 3; // the time span of the sparkline
 
 // Sparkline plots the call rate of the last few minutes.
@@ -153,6 +155,7 @@ class Page extends Component {
             ${tab === "metrics" && html`<div class="metrics card large"><${parts.Metrics} range=${range} /></div>`}
             ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} />`}
             ${tab === "data" && html`<${parts.Data} now=${now} />`}
+            ${tab === "streams" && html`<${parts.Streams} />`}
           </div>
         </main>
         <${Footer} ...${seen.system} />
@@ -217,6 +220,7 @@ async function loadLazyParts() {
   try {
     const modules = [
       import("./data.js"), import("./bulk.js"), import("./function.js"), import("./jobs.js"), import("./metrics.js"),
+      import("./streams.js"),
     ];
     Object.assign(parts, ...(await Promise.all(modules)));
     renderPage();

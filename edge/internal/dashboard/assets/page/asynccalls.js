@@ -85,7 +85,10 @@ export class AsyncCalls extends Component {
     const line = (c) => html`
       <a href=${hashLink({ c: c.Id })}
         aria-current=${c.Id === call ? "true" : null}>${formatTime(c.FinishedAt ?? c.EnqueuedAt)}</a>
-      <span>${c.Method && html`<code>${c.Method} ${c.Path}</code> `}${describeProgress(c)}</span>
+      <span>
+        ${c.Method && html`<code>${c.Method} ${c.Path}</code> `}${c.Stream && `from stream ${c.Stream}: `}
+        ${describeProgress(c)}
+      </span>
     `;
     return html`
       <div class="async">

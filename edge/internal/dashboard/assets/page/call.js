@@ -24,7 +24,8 @@ const Message = ({ title, message, missing }) => html`
 // timeline returns the events in a call's history, each as [time, description, failed].
 function timeline(call) {
   const requestLine = call.Method && html`: <code>${call.Method} ${call.Path}</code>`;
-  const all = [[call.EnqueuedAt, html`Accepted${requestLine} (${formatSize(call.Size)} including headers).`]];
+  const origin = call.Stream ? `Read from stream ${call.Stream}` : "Accepted";
+  const all = [[call.EnqueuedAt, html`${origin}${requestLine} (${formatSize(call.Size)} including headers).`]];
   for (const a of [...call.Attempts].reverse()) {
     const outcome = `${describeOutcome(a)} after ${formatLatency(a.DurationMs)}`;
     all.push([a.At, `Attempt ${a.Number} on ${a.Replica} via ${a.Edge}: ${outcome}.`, hasFailed(a)]);

@@ -1,0 +1,104 @@
+import { Component, html } from "./preact-htm.js";
+import { request } from "./api.js";
+import { formatDecimal, formatSeconds, formatSize, pluralize } from "./format.js";
+import { hashLink } from "./links.js";
+
+const pollIntervalMs = 2000;
+const pageSize = 25;
+
+// The counts of a subscription: title, field, explanation, and whether any such message is a problem.
+const columns = [
+  ["Lag", "Lag", "Stored messages that the subscriber has not acknowledged", false],
+  ["Failed", "FailedCount", "Messages that failed permanently", true],
+  ["Expired", "RetentionGapCount", "Messages that left the stream before the subscriber had processed them", true],
+];
+
+const functionLink = (name) =>
+  html`<a href=${hashLink({ tab: "", f: name, c: "", find: "", view: "" })}>${name}</a>`;
+
+function Subscribers({ subscriptions }) {
+  return html`
+    <table class="items subscribers">
+      <thead>
+        <tr>
+          <th scope="col">Subscriber</th>
+          ${columns.map(([title, , about]) => html`<th scope="col" class="figure" title=${about}>${title}</th>`)}
+        </tr>
+      </thead>
+      <tbody>
+        ${subscriptions.map((s) => html`
+          <tr key=${s.Function}>
+            <th scope="row">${functionLink(s.Function)}</th>
+            ${columns.map(([title, field, , isProblem]) => html`
+              <td class=${isProblem && s[field] > 0 ? "figure bad" : "figure"} data-label=${title.toLowerCase()}>
+                <span>${formatDecimal(s[field])}</span>
+              </td>`)}
+          </tr>`)}
+      </tbody>
+    </table>
+  `;
+}
+
+function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
+  return html`
+    <div class="stream">
+      <h3>${Name}</h3>
+      <p class="quiet">
+        ${Visibility}${Namespace && ` to namespace ${Namespace}`},${" "}
+        ${pluralize(stream.RetainedMessageCount, "message")} (${formatSize(stream.RetainedBytes)}).
+        Keeps up to ${formatDecimal(stream.MaxLength)} for ${formatSeconds(stream.MaxAgeSeconds)}.
+        ${Functions.length === 0 && " No subscribers."}
+      </p>
+      ${Functions.length > 0 && html`<${Subscribers} subscriptions=${Functions} />`}
+      ${Refused.map((refusal) => html`
+        <p class="bad">${functionLink(refusal.Function)} <span>is not subscribed: ${refusal.Reason}</span></p>`)}
+    </div>
+  `;
+}
+
+// Streams lists the streams, one page at a time, with the lag of each subscriber.
+export class Streams extends Component {
+  state = { after: "", page: null, error: "" };
+  pendingRequests = 0;
+
+  componentDidMount() {
+    this.load();
+    this.timer = setInterval(() => !document.hidden && this.pendingRequests === 0 && this.load(), pollIntervalMs);
+  }
+
+  componentWillUnmount() {
+    clearInterval(this.timer);
+  }
+
+  async load() {
+    const { after } = this.state;
+    const query = new URLSearchParams({ details: true, limit: pageSize, ...(after && { after }) });
+    this.pendingRequests++;
+    const [result] = await Promise.allSettled([request("GET", `data/streams?${query}`)]);
+    this.pendingRequests--;
+    if (after !== this.state.after) return;
+    if (after && result.value?.Items.length === 0) return this.browse("");
+    this.setState({ page: result.value ?? null, error: result.reason?.message ?? "" });
+  }
+
+  browse(after) {
+    this.setState({ after }, () => this.load());
+  }
+
+  render(_, { after, page, error }) {
+    return html`
+      <div class="streams card">
+        <div class="heading"><h2>Streams</h2></div>
+        ${!page && html`<p class="quiet">${error || "Loading…"}</p>`}
+        ${page?.Items.length === 0 && html`
+          <p class="quiet">No streams. A function subscribes to one with <code>SlimFaas/SubscribeStream</code>.</p>`}
+        ${page?.Items.map((stream) => html`<${Stream} key=${stream.Name} ...${stream} />`)}
+        ${(after || page?.NextCursor) && html`
+          <p class="actions">
+            ${after && html`<button onClick=${() => this.browse("")}>First page</button>`}
+            ${page?.NextCursor && html`<button onClick=${() => this.browse(page.NextCursor)}>Next page</button>`}
+          </p>`}
+      </div>
+    `;
+  }
+}

@@ -1,0 +1,256 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/streams"
+)
+
+// streamsCommand returns the `streams` command, which lists streams if it has no subcommand.
+func (cs commandSet) streamsCommand() *cobra.Command {
+	c := cs.listStreamsCommand()
+	c.Use, c.Short = "streams [STREAM]", "List streams and each subscriber's lag, or replay messages"
+	c.Long = `A stream stores published messages and delivers them to every function that subscribes to it.
+
+LAG is the number of stored messages that a subscriber has not acknowledged, including those that FAILED
+permanently. EXPIRED is the number of messages that left the stream before the subscriber had processed them.`
+	c.Example = `  slimfaas streams
+  slimfaas streams orders --json
+  slimfaas streams replay orders billing --from 24h`
+	c.AddCommand(cs.listStreamsCommand(), cs.replayStreamCommand(), cs.deleteStreamCommand())
+	return c
+}
+
+func (cs commandSet) listStreamsCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:               "list [STREAM]",
+		Short:             "List streams and each subscriber's lag",
+		Example:           "  slimfaas streams ls",
+		Args:              ArgsBetween(0, 1, ""),
+		ValidArgsFunction: cs.completeStreamNames,
+	}
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := checkStreamName(args); err != nil {
+			return err
+		}
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+			list, err := e.listStreams(ctx, args)
+			switch {
+			case err != nil:
+				return err
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), list)
+			case len(list) == 0:
+				fmt.Fprintln(c.OutOrStdout(), "No streams found.")
+				return nil
+			}
+			return printStreams(c, list)
+		})
+	}
+	return c
+}
+
+// checkStreamName returns a usage error if the first argument is not a valid stream name.
+func checkStreamName(args []string) error {
+	if len(args) > 0 && !function.ValidStreamName(args[0]) {
+		return program.UsageErrorf("invalid stream name %q; expected %s", args[0], function.StreamNameRule)
+	}
+	return nil
+}
+
+func streamPath(name string) string { return "/data/streams/" + name }
+
+// listStreams returns the stream names[0], or all streams if names is empty, with their subscriptions.
+func (e *Edge) listStreams(ctx context.Context, names []string) ([]streams.Stream, error) {
+	if len(names) > 0 {
+		list := make([]streams.Stream, 1)
+		err := e.DoJSON(ctx, http.MethodGet, streamPath(names[0])+"/metadata?details=true", nil, &list[0])
+		if isNotFound(err) {
+			return nil, e.unknownStreamError(ctx, names[0])
+		}
+		return list, err
+	}
+	list := []streams.Stream{}
+	query := url.Values{"details": {"true"}, "limit": {strconv.Itoa(streams.MaxPageSize)}}
+	for {
+		var page streams.Page[streams.Stream]
+		err := e.DoJSON(ctx, http.MethodGet, "/data/streams?"+query.Encode(), nil, &page)
+		if isNotFound(err) {
+			return nil, e.operatorOnlyError()
+		}
+		list = append(list, page.Items...)
+		if err != nil || page.NextCursor == nil {
+			return list, err
+		}
+		query.Set("after", *page.NextCursor)
+	}
+}
+
+// unknownStreamError explains a 404 for a stream, which is also the response to a caller without permission.
+func (e *Edge) unknownStreamError(ctx context.Context, name string) error {
+	if isNotFound(e.DoJSON(ctx, http.MethodGet, "/data/streams?limit=1", nil, nil)) {
+		return e.operatorOnlyError()
+	}
+	return fmt.Errorf("stream %q not found; `slimfaas streams` lists the streams", name)
+}
+
+// printStreams prints one row for each subscription, followed by notes about those that need attention.
+func printStreams(c *cobra.Command, list []streams.Stream) error {
+	rows := [][]string{{"STREAM", "VISIBILITY", "MESSAGES", "SUBSCRIBER", "LAG", "FAILED", "EXPIRED"}}
+	var refusals []string
+	hasFailed, hasExpired := false, false
+	for i := range list {
+		stream := &list[i]
+		row := []string{stream.Name, stream.Visibility, fmt.Sprint(stream.RetainedMessageCount)}
+		if len(stream.Functions) == 0 {
+			rows = append(rows, append(row, "(none)"))
+		}
+		for _, s := range stream.Functions {
+			rows = append(rows, slices.Concat(row, []string{
+				s.Function, fmt.Sprint(s.Lag), fmt.Sprint(s.FailedCount), fmt.Sprint(s.RetentionGapCount),
+			}))
+			hasFailed, hasExpired = hasFailed || s.FailedCount > 0, hasExpired || s.RetentionGapCount > 0
+		}
+		for _, refusal := range stream.Refused {
+			refusals = append(refusals,
+				printable.Escape(fmt.Sprintf("%s is not subscribed to %s: %s", refusal.Function, stream.Name, refusal.Reason)))
+		}
+	}
+	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
+		return err
+	}
+	notes := refusals
+	if hasFailed {
+		notes = append(notes, fmt.Sprintf("Run `%s dead-letters ls` to see why messages failed.", c.Root().Name()))
+	}
+	if hasExpired {
+		notes = append(notes, fmt.Sprintf("Expired messages cannot be delivered. To keep messages longer, raise %s or %s.",
+			function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength))
+	}
+	if len(notes) > 0 {
+		fmt.Fprintln(c.ErrOrStderr())
+	}
+	for _, note := range notes {
+		fmt.Fprintln(c.ErrOrStderr(), note)
+	}
+	return nil
+}
+
+func (cs commandSet) replayStreamCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "replay STREAM FUNCTION --from WHEN",
+		Short: "Deliver stored messages to a subscriber again",
+		Long: `Move a function's subscription to another point in a stream. The function then gets every stored message
+from that point on, including those that it has already processed. If it has not yet processed messages
+before that point, it skips them. Other subscribers are not affected.`,
+		Example: `  slimfaas streams replay orders billing --from 24h
+  slimfaas streams replay orders billing --from 2026-12-24T18:00:00Z
+  slimfaas streams replay orders billing --from earliest`,
+		Args:              ArgsBetween(2, 2, "specify a stream and one of its subscribers; `slimfaas streams` lists both"),
+		ValidArgsFunction: cs.completeStreamNames,
+	}
+	from := c.Flags().String("from", "",
+		"`when` to start: a duration ago such as 24h or 7d, an RFC 3339 time, a message ID, or earliest")
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *from == "" {
+			return program.UsageErrorf("specify where to start, such as --from 24h or --from earliest")
+		}
+		if err := checkStreamName(args); err != nil {
+			return err
+		}
+		path := streamPath(args[0]) + "/functions/" + url.PathEscape(args[1]) + "/replay?from=" + url.QueryEscape(*from)
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var subscription streams.Subscription
+			err := e.DoJSON(ctx, http.MethodPost, path, nil, &subscription)
+			switch {
+			case isNotFound(err):
+				return e.explainStreamNotFound(ctx, args[0], args[1])
+			case err != nil:
+				return err
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), subscription)
+			}
+			fmt.Fprintf(c.OutOrStdout(), "replaying %s of %s to %s\n", pluralize(subscription.Lag, "message"), args[0], args[1])
+			return nil
+		})
+	}
+	return c
+}
+
+// explainStreamNotFound explains a 404 for a change to a stream, or to a subscription if subscriber is not empty.
+func (e *Edge) explainStreamNotFound(ctx context.Context, stream, subscriber string) error {
+	list, err := e.listStreams(ctx, []string{stream})
+	if err != nil {
+		return err
+	}
+	isSubscribed := slices.ContainsFunc(list[0].Functions, func(s streams.Subscription) bool {
+		return s.Function == subscriber
+	})
+	if subscriber != "" && !isSubscribed {
+		return fmt.Errorf("%q is not subscribed to %s; `slimfaas streams ls %[2]s` lists the subscribers", subscriber, stream)
+	}
+	return e.operatorOnlyError()
+}
+
+func (cs commandSet) deleteStreamCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "rm STREAM",
+		Short: "Delete a stream and its messages",
+		Long: `Delete a stream and its messages, including those that have not been delivered.
+
+If functions still subscribe to the stream, it is created again, empty and with their visibility.`,
+		Example:           "  slimfaas streams rm orders",
+		Args:              ArgsBetween(1, 1, "missing stream name; `slimfaas streams` lists the streams"),
+		ValidArgsFunction: cs.completeStreamNames,
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkStreamName(args); err != nil {
+				return err
+			}
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+				err := e.DoJSON(ctx, http.MethodDelete, streamPath(args[0]), nil, nil)
+				if isNotFound(err) {
+					return e.explainStreamNotFound(ctx, args[0], "")
+				}
+				if err == nil {
+					fmt.Fprintf(c.OutOrStdout(), "stream %s deleted\n", args[0])
+				}
+				return err
+			})
+		},
+	}
+}
+
+// completeStreamNames provides shell completion for a stream's name, and for a subscriber after it.
+func (cs commandSet) completeStreamNames(
+	c *cobra.Command, args []string, _ string,
+) (names []string, _ cobra.ShellCompDirective) {
+	if c.ValidateArgs(append(slices.Clone(args), "")) != nil && len(args) > 0 || checkStreamName(args) != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
+		list, err := e.listStreams(ctx, args)
+		for i := range list {
+			if len(args) == 0 {
+				names = append(names, list[i].Name)
+				continue
+			}
+			for _, subscription := range list[i].Functions {
+				names = append(names, subscription.Function)
+			}
+		}
+		return err
+	})
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
