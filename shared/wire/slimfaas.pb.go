@@ -4288,9 +4288,12 @@ type Call struct {
 	Size    uint64 `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`
 	Replica string `protobuf:"bytes,13,opt,name=replica,proto3" json:"replica,omitempty"`
 	// beginning holds the first bytes of the StoredRequest. It is set only in lists, while the request is kept.
-	Beginning     []byte `protobuf:"bytes,14,opt,name=beginning,proto3" json:"beginning,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Beginning []byte `protobuf:"bytes,14,opt,name=beginning,proto3" json:"beginning,omitempty"`
+	// The next two fields are set if the call delivers a stream message.
+	Stream          string `protobuf:"bytes,15,opt,name=stream,proto3" json:"stream,omitempty"`
+	StreamMessageId string `protobuf:"bytes,16,opt,name=stream_message_id,json=streamMessageId,proto3" json:"stream_message_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -4419,6 +4422,20 @@ func (x *Call) GetBeginning() []byte {
 		return x.Beginning
 	}
 	return nil
+}
+
+func (x *Call) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *Call) GetStreamMessageId() string {
+	if x != nil {
+		return x.StreamMessageId
+	}
+	return ""
 }
 
 type FactsRequest struct {
@@ -9659,7 +9676,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\"%\n" +
 	"\rPurgeResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\xc4\x03\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x88\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -9677,7 +9694,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"last_error\x18\v \x01(\tR\tlastError\x12\x12\n" +
 	"\x04size\x18\f \x01(\x04R\x04size\x12\x18\n" +
 	"\areplica\x18\r \x01(\tR\areplica\x12\x1c\n" +
-	"\tbeginning\x18\x0e \x01(\fR\tbeginning\"V\n" +
+	"\tbeginning\x18\x0e \x01(\fR\tbeginning\x12\x16\n" +
+	"\x06stream\x18\x0f \x01(\tR\x06stream\x12*\n" +
+	"\x11stream_message_id\x18\x10 \x01(\tR\x0fstreamMessageId\"V\n" +
 	"\fFactsRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +

@@ -64,7 +64,7 @@ func (d *Deliverer) runAttempt(
 	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extraHeaders := http.Header{
-		message.HeaderCallID: {a.id.String()},
+		message.HeaderCallID: {a.id.ElementID()},
 		message.HeaderLastTry: {strconv.FormatBool(grant.GetMaxTries() > 0 &&
 			grant.GetTryNumber() >= grant.GetMaxTries())},
 		message.HeaderTryNumber:  {strconv.FormatUint(uint64(attemptIndex), 10)},

@@ -1,10 +1,14 @@
 package message
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
 
 // HeaderEventPublic is "true" on an event that may be delivered to external workers, which are those that
 // connected from outside without credentials. An event without this header is private.
-const HeaderEventPublic = "Slimfaas-Event-Public"
+const HeaderEventPublic = wire.HeaderEventPublic
 
 // A worker (a replica that connects to an edge by WebSocket) never responds to an event. The edge to which it
 // is connected responds on its behalf, with these statuses.

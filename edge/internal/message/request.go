@@ -210,6 +210,9 @@ func (o *outboundRequest) buildRequestHeader(
 				name == edgePortHeaderName || extraHeaders[name] != nil {
 				continue
 			}
+			if h.GetName() == wire.HeaderStreamName || h.GetName() == wire.HeaderStreamMessageID {
+				name = h.GetName() // some clients compare the letter case
+			}
 			for _, value := range h.GetValues() {
 				yield(name, value)
 			}
