@@ -57,6 +57,24 @@ func Write(w http.ResponseWriter, p Problem) {
 	if p.Title == "" {
 		p.Title = http.StatusText(p.Status)
 	}
+	body := Encode(p)
+	h := w.Header()
+	h.Del("Content-Length")
+	h.Set("Content-Type", ContentType)
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+	if p.RetryAfter > 0 {
+		h.Set("Retry-After", strconv.FormatInt(int64(math.Ceil(p.RetryAfter.Seconds())), 10))
+	}
+	if rendered, ok := Render(w, p); ok {
+		body = rendered
+	}
+	w.WriteHeader(p.Status)
+	_, _ = w.Write(body)
+}
+
+// Encode returns p as a line of JSON, without applying defaults. It is for a Renderer that adds fields.
+func Encode(p Problem) []byte {
 	fields := make(map[string]any, len(p.Extra)+4)
 	maps.Copy(fields, p.Extra)
 	fields["type"], fields["title"], fields["status"] = p.Type, p.Title, p.Status
@@ -67,20 +85,7 @@ func Write(w http.ResponseWriter, p Problem) {
 	if err != nil { // an unencodable Extra is a bug, but must not hide the problem itself
 		body, _ = json.Marshal(map[string]any{"type": p.Type, "title": p.Title, "status": p.Status, "detail": p.Detail})
 	}
-	h := w.Header()
-	h.Del("Content-Length")
-	h.Set("Content-Type", ContentType)
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
-	if p.RetryAfter > 0 {
-		h.Set("Retry-After", strconv.FormatInt(int64(math.Ceil(p.RetryAfter.Seconds())), 10))
-	}
-	body = append(body, '\n')
-	if rendered, ok := Render(w, p); ok {
-		body = rendered
-	}
-	w.WriteHeader(p.Status)
-	_, _ = w.Write(body)
+	return append(body, '\n')
 }
 
 // problemsByCode maps the queue's result codes to HTTP problems.

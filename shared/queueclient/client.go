@@ -96,6 +96,7 @@ type Client struct {
 	leader         leaderFinder
 	batcher        batcher
 	dataBatcher    batcher // data API writes, kept apart so that they never delay async calls
+	streamBatcher  batcher // stream messages, kept apart for the same reason
 
 	mu                sync.Mutex // guards the fields below
 	nodes             map[string]*node
@@ -119,6 +120,7 @@ type node struct {
 	stats            wireconnect.StatsServiceClient
 	data             wireconnect.DataServiceClient // reads of the /data API
 	files            wireconnect.DataServiceClient // contents of stored files
+	streams          wireconnect.StreamServiceClient
 }
 
 // New returns a Client. It connects on first use.
@@ -145,6 +147,7 @@ func New(o Options) *Client {
 	c.leader.client, c.batcher.client, c.dataBatcher.client = c, c, c
 	c.leader.distrustedUntil = map[string]time.Time{}
 	c.batcher.leaderSeenAt, c.dataBatcher.leaderSeenAt = time.Now(), time.Now()
+	c.streamBatcher.client, c.streamBatcher.leaderSeenAt = c, time.Now()
 	return c
 }
 
@@ -178,6 +181,7 @@ func (c *Client) Close() {
 	c.goroutines.Wait()
 	c.batcher.failAll(ErrClosed)
 	c.dataBatcher.failAll(ErrClosed)
+	c.streamBatcher.failAll(ErrClosed)
 	c.rpcHTTP.CloseIdleConnections()
 	c.streamHTTP.CloseIdleConnections()
 	c.bodyHTTP.CloseIdleConnections()
@@ -231,6 +235,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		stats:            wireconnect.NewStatsServiceClient(rpcHTTP, url, options...),
 		data:             wireconnect.NewDataServiceClient(dataHTTP, url, options...),
 		files:            wireconnect.NewDataServiceClient(bodyHTTP, url, options...),
+		streams:          wireconnect.NewStreamServiceClient(dataHTTP, url, options...),
 	}
 }
 

@@ -81,7 +81,7 @@ type Subscription struct {
 	Active   bool   `json:"Active"`
 	// Generation differs from that of the function's earlier subscriptions to the stream.
 	Generation string `json:"Generation"`
-	// StartSequence is the number of the last message before the subscription began.
+	// StartSequence is the number of the subscription's first message.
 	StartSequence uint64 `json:"StartSequence"`
 	// AcknowledgedThrough is the number up to which every message is done, and LastAcknowledged the highest number
 	// of a message that is done.

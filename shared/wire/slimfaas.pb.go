@@ -696,6 +696,7 @@ type Op struct {
 	//	*Op_PutPart
 	//	*Op_DropUpload
 	//	*Op_WriteData
+	//	*Op_Publish
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -855,6 +856,15 @@ func (x *Op) GetWriteData() *DataRequest {
 	return nil
 }
 
+func (x *Op) GetPublish() *PublishMessage {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Publish); ok {
+			return x.Publish
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -911,6 +921,10 @@ type Op_WriteData struct {
 	WriteData *DataRequest `protobuf:"bytes,20,opt,name=write_data,json=writeData,proto3,oneof"` // may be retried only if it has an idempotency key
 }
 
+type Op_Publish struct {
+	Publish *PublishMessage `protobuf:"bytes,40,opt,name=publish,proto3,oneof"` // may be retried, because its ID is remembered
+}
+
 func (*Op_Accept) isOp_Op() {}
 
 func (*Op_AcceptFrame) isOp_Op() {}
@@ -937,6 +951,8 @@ func (*Op_DropUpload) isOp_Op() {}
 
 func (*Op_WriteData) isOp_Op() {}
 
+func (*Op_Publish) isOp_Op() {}
+
 type OpResult struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Code   Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"`
@@ -948,13 +964,14 @@ type OpResult struct {
 	// idempotency key was used for the same request. A key that was used for another request gives CODE_CONFLICT.
 	Repeated bool `protobuf:"varint,4,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	// id is the call that a successful Accept refers to, which may be the first call with the same idempotency key. If it
-	// is empty, it is the Accept's own ID.
+	// is empty, it is the Accept's own ID. For publish, it is the message's ID as text.
 	Id []byte `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`
 	// run is the call's first attempt, granted to the session in Accept.run_session. It is not sent on the Deliver
 	// stream, and has no payload because the edge still has that. Until this result arrives, the edge lists the call as
 	// held with fence 0.
 	Run *Grant `protobuf:"bytes,6,opt,name=run,proto3" json:"run,omitempty"`
 	// data is the HTTP response to write_data. If it is set, any code other than CODE_OK means that nothing was written.
+	// For publish, it is the refusal.
 	Data *DataResponse `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
 	// reason gives the cause of CODE_FULL.
 	Reason        Reason `protobuf:"varint,15,opt,name=reason,proto3,enum=slimfaas.v1.Reason" json:"reason,omitempty"`
@@ -9410,7 +9427,7 @@ var File_slimfaas_proto protoreflect.FileDescriptor
 const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"\x0eslimfaas.proto\x12\vslimfaas.v1\x1a\n" +
-	"data.proto\x1a\fstored.proto\"K\n" +
+	"data.proto\x1a\x0fstreamapi.proto\x1a\fstored.proto\"K\n" +
 	"\tNotLeader\x12\x1f\n" +
 	"\vleader_name\x18\x01 \x01(\tR\n" +
 	"leaderName\x12\x1d\n" +
@@ -9419,7 +9436,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rSubmitRequest\x12!\n" +
 	"\x03ops\x18\x01 \x03(\v2\x0f.slimfaas.v1.OpR\x03ops\"A\n" +
 	"\x0eSubmitResponse\x12/\n" +
-	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\x83\x06\n" +
+	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\xbc\x06\n" +
 	"\x02Op\x12-\n" +
 	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptH\x00R\x06accept\x12=\n" +
 	"\faccept_frame\x18\x02 \x01(\v2\x18.slimfaas.v1.AcceptFrameH\x00R\vacceptFrame\x123\n" +
@@ -9436,7 +9453,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vdrop_upload\x18\f \x01(\v2\x17.slimfaas.v1.DropUploadH\x00R\n" +
 	"dropUpload\x129\n" +
 	"\n" +
-	"write_data\x18\x14 \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\twriteDataB\x04\n" +
+	"write_data\x18\x14 \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\twriteData\x127\n" +
+	"\apublish\x18( \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\apublishB\x04\n" +
 	"\x02op\"\x8d\x02\n" +
 	"\bOpResult\x12%\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\x12\x16\n" +
@@ -10347,10 +10365,11 @@ var file_slimfaas_proto_goTypes = []any{
 	(*EventResult)(nil),          // 129: slimfaas.v1.EventResult
 	nil,                          // 130: slimfaas.v1.Probe.HeadersEntry
 	(*DataRequest)(nil),          // 131: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 132: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 133: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 134: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 135: slimfaas.v1.ReadFileRequest
+	(*PublishMessage)(nil),       // 132: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 133: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 134: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 135: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 136: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -10368,153 +10387,154 @@ var file_slimfaas_proto_depIdxs = []int32{
 	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
 	131, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	36,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	132, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
-	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
-	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
-	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
-	3,   // 21: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	25,  // 22: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
-	0,   // 23: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	31,  // 24: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	32,  // 25: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	41,  // 26: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	34,  // 27: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	44,  // 28: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	35,  // 29: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	36,  // 30: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	39,  // 31: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	40,  // 32: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	42,  // 33: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	43,  // 34: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	9,   // 35: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	47,  // 36: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	32,  // 37: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	33,  // 38: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	44,  // 39: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	33,  // 40: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
-	4,   // 41: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
-	0,   // 42: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	45,  // 43: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	46,  // 44: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	48,  // 45: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	63,  // 46: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	63,  // 47: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
-	5,   // 48: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	63,  // 49: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
-	0,   // 50: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
-	5,   // 51: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
-	0,   // 52: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
-	0,   // 53: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	63,  // 54: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
-	5,   // 55: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	66,  // 56: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	67,  // 57: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	68,  // 58: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	69,  // 59: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	3,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	80,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	73,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	74,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	75,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	76,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	77,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	79,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	78,  // 68: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	72,  // 69: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	80,  // 70: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	91,  // 71: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	92,  // 72: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	93,  // 73: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	96,  // 74: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 75: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	95,  // 76: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	7,   // 77: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	98,  // 78: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	98,  // 79: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	97,  // 80: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 81: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	130, // 82: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	93,  // 83: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	93,  // 84: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	99,  // 85: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	94,  // 86: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	96,  // 87: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	94,  // 88: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	93,  // 89: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	108, // 90: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	106, // 91: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	107, // 92: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	107, // 93: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	116, // 94: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	115, // 95: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	115, // 96: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	110, // 97: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	109, // 98: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	112, // 99: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	73,  // 100: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	93,  // 101: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	119, // 102: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 103: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	118, // 104: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	133, // 105: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	123, // 106: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	73,  // 107: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	134, // 108: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	127, // 109: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	129, // 110: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 111: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 112: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 113: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 114: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 115: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 116: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 117: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 118: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 119: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 120: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 121: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 122: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 123: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 124: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	131, // 125: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	135, // 126: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	100, // 127: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 128: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	83,  // 129: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	84,  // 130: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	85,  // 131: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	87,  // 132: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	89,  // 133: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 134: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 135: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 136: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 137: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 138: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 139: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 140: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 141: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 142: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 143: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 144: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	117, // 145: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 146: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 147: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	132, // 148: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 149: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	101, // 150: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 151: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	86,  // 152: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 153: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 154: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 155: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	90,  // 156: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	134, // [134:157] is the sub-list for method output_type
-	111, // [111:134] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	132, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
+	36,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	133, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
+	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
+	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
+	3,   // 22: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
+	25,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	0,   // 24: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
+	31,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	32,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	41,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	34,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	44,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	35,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	36,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	39,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	40,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	42,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	43,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	9,   // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	47,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	32,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	33,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	44,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	33,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	4,   // 42: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
+	0,   // 43: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
+	45,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	46,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	48,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	63,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	63,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	5,   // 49: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
+	63,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	0,   // 51: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
+	5,   // 52: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
+	0,   // 53: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
+	0,   // 54: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
+	63,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	5,   // 56: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
+	66,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	67,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	68,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	69,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	3,   // 61: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	80,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	73,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	74,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	75,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	76,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	77,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	79,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	78,  // 69: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	72,  // 70: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	80,  // 71: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	91,  // 72: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	92,  // 73: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	93,  // 74: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	96,  // 75: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	6,   // 76: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	95,  // 77: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	7,   // 78: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	98,  // 79: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	98,  // 80: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	97,  // 81: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 82: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	130, // 83: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	93,  // 84: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	93,  // 85: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	99,  // 86: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	94,  // 87: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	96,  // 88: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	94,  // 89: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	93,  // 90: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	108, // 91: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	106, // 92: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	107, // 93: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	107, // 94: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	116, // 95: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	115, // 96: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	115, // 97: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	110, // 98: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	109, // 99: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	112, // 100: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	73,  // 101: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	93,  // 102: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	119, // 103: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 104: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	118, // 105: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	134, // 106: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	123, // 107: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	73,  // 108: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	135, // 109: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	127, // 110: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	129, // 111: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 112: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 113: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 114: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 115: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 116: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 117: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 118: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 119: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 120: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 121: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 122: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 123: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 124: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 125: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	131, // 126: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	136, // 127: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	100, // 128: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 129: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	83,  // 130: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	84,  // 131: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	85,  // 132: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	87,  // 133: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	89,  // 134: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 135: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 136: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 137: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 138: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 139: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 140: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 141: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 142: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 143: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 144: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 145: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	117, // 146: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 147: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 148: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	133, // 149: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 150: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	101, // 151: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 152: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	86,  // 153: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 154: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 155: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 156: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	90,  // 157: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	135, // [135:158] is the sub-list for method output_type
+	112, // [112:135] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10523,6 +10543,7 @@ func file_slimfaas_proto_init() {
 		return
 	}
 	file_data_proto_init()
+	file_streamapi_proto_init()
 	file_stored_proto_init()
 	file_slimfaas_proto_msgTypes[3].OneofWrappers = []any{
 		(*Op_Accept)(nil),
@@ -10538,6 +10559,7 @@ func file_slimfaas_proto_init() {
 		(*Op_PutPart)(nil),
 		(*Op_DropUpload)(nil),
 		(*Op_WriteData)(nil),
+		(*Op_Publish)(nil),
 	}
 	file_slimfaas_proto_msgTypes[20].OneofWrappers = []any{
 		(*DeliverUp_Hello)(nil),

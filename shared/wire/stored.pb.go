@@ -32,6 +32,7 @@ type StoredRequest struct {
 	Query         string                 `protobuf:"bytes,3,opt,name=query" json:"query,omitempty"` // raw, without the question mark
 	Headers       []*Header              `protobuf:"bytes,4,rep,name=headers" json:"headers,omitempty"`
 	Body          []byte                 `protobuf:"bytes,5,opt,name=body" json:"body,omitempty"`
+	Publisher     *Publisher             `protobuf:"bytes,20,opt,name=publisher" json:"publisher,omitempty"` // only in a stream message
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +102,77 @@ func (x *StoredRequest) GetBody() []byte {
 	return nil
 }
 
+func (x *StoredRequest) GetPublisher() *Publisher {
+	if x != nil {
+		return x.Publisher
+	}
+	return nil
+}
+
+// Publisher holds what the delivering edge must know about the origin of a stream message. A message may be delivered
+// long after it was published, to subscribers that did not exist then.
+type Publisher struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	External bool                   `protobuf:"varint,1,opt,name=external" json:"external,omitempty"` // the publisher is not internal to the subscribers
+	// credentials are headers that only the functions in credentials_namespace receive. They are apart from the other
+	// headers, so that an older edge sends them to nobody.
+	Credentials          []*Header `protobuf:"bytes,2,rep,name=credentials" json:"credentials,omitempty"`
+	CredentialsNamespace string    `protobuf:"bytes,3,opt,name=credentials_namespace,json=credentialsNamespace" json:"credentials_namespace,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *Publisher) Reset() {
+	*x = Publisher{}
+	mi := &file_stored_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Publisher) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Publisher) ProtoMessage() {}
+
+func (x *Publisher) ProtoReflect() protoreflect.Message {
+	mi := &file_stored_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Publisher.ProtoReflect.Descriptor instead.
+func (*Publisher) Descriptor() ([]byte, []int) {
+	return file_stored_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Publisher) GetExternal() bool {
+	if x != nil {
+		return x.External
+	}
+	return false
+}
+
+func (x *Publisher) GetCredentials() []*Header {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+func (x *Publisher) GetCredentialsNamespace() string {
+	if x != nil {
+		return x.CredentialsNamespace
+	}
+	return ""
+}
+
 // StoredAnswer is a function's response, kept for its caller to read later. Only edges read it.
 type StoredAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -114,7 +186,7 @@ type StoredAnswer struct {
 
 func (x *StoredAnswer) Reset() {
 	*x = StoredAnswer{}
-	mi := &file_stored_proto_msgTypes[1]
+	mi := &file_stored_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -126,7 +198,7 @@ func (x *StoredAnswer) String() string {
 func (*StoredAnswer) ProtoMessage() {}
 
 func (x *StoredAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_stored_proto_msgTypes[1]
+	mi := &file_stored_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -139,7 +211,7 @@ func (x *StoredAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredAnswer.ProtoReflect.Descriptor instead.
 func (*StoredAnswer) Descriptor() ([]byte, []int) {
-	return file_stored_proto_rawDescGZIP(), []int{1}
+	return file_stored_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StoredAnswer) GetStatus() uint32 {
@@ -180,7 +252,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_stored_proto_msgTypes[2]
+	mi := &file_stored_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +264,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_stored_proto_msgTypes[2]
+	mi := &file_stored_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +277,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_stored_proto_rawDescGZIP(), []int{2}
+	return file_stored_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Header) GetName() string {
@@ -226,13 +298,18 @@ var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
 	"\n" +
-	"\fstored.proto\x12\vslimfaas.v1\"\x94\x01\n" +
+	"\fstored.proto\x12\vslimfaas.v1\"\xca\x01\n" +
 	"\rStoredRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
 	"\x05query\x18\x03 \x01(\tR\x05query\x12-\n" +
 	"\aheaders\x18\x04 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
-	"\x04body\x18\x05 \x01(\fR\x04body\"\x83\x01\n" +
+	"\x04body\x18\x05 \x01(\fR\x04body\x124\n" +
+	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\"\x93\x01\n" +
+	"\tPublisher\x12\x1a\n" +
+	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
+	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +
+	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\"\x83\x01\n" +
 	"\fStoredAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12-\n" +
 	"\aheaders\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
@@ -254,20 +331,23 @@ func file_stored_proto_rawDescGZIP() []byte {
 	return file_stored_proto_rawDescData
 }
 
-var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_stored_proto_goTypes = []any{
 	(*StoredRequest)(nil), // 0: slimfaas.v1.StoredRequest
-	(*StoredAnswer)(nil),  // 1: slimfaas.v1.StoredAnswer
-	(*Header)(nil),        // 2: slimfaas.v1.Header
+	(*Publisher)(nil),     // 1: slimfaas.v1.Publisher
+	(*StoredAnswer)(nil),  // 2: slimfaas.v1.StoredAnswer
+	(*Header)(nil),        // 3: slimfaas.v1.Header
 }
 var file_stored_proto_depIdxs = []int32{
-	2, // 0: slimfaas.v1.StoredRequest.headers:type_name -> slimfaas.v1.Header
-	2, // 1: slimfaas.v1.StoredAnswer.headers:type_name -> slimfaas.v1.Header
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 0: slimfaas.v1.StoredRequest.headers:type_name -> slimfaas.v1.Header
+	1, // 1: slimfaas.v1.StoredRequest.publisher:type_name -> slimfaas.v1.Publisher
+	3, // 2: slimfaas.v1.Publisher.credentials:type_name -> slimfaas.v1.Header
+	3, // 3: slimfaas.v1.StoredAnswer.headers:type_name -> slimfaas.v1.Header
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_stored_proto_init() }
@@ -281,7 +361,7 @@ func file_stored_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stored_proto_rawDesc), len(file_stored_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

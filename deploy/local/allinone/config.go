@@ -97,6 +97,7 @@ var dotnetSettingsReadElsewhere = []string{
 	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize",
 	"Kestrel__Limits__MaxRequestHeadersTotalSize",
 	"Kestrel__Limits__MaxRequestLineSize", "Data__DefaultVisibility", "SlimFaas__WebSocketPort",
+	"SlimFaas__Streams__DefaultVisibility",
 }
 
 // loadConfig reads the environment. The warnings name settings of SlimFaas for .NET that no program here

@@ -136,6 +136,13 @@ func (a *App) buildServers() {
 		DownloadSlots: quota.NewPool("file downloads", options.Data.MaxFileTransfers, quotaRule),
 		LongPollSlots: longPollSlots, Shutdown: a.shutdown, Log: a.log,
 	})
+	api.HandleStreams(&httpapi.StreamRoutes{
+		IsAdministrationPublic: options.Data.areStreamsPublic(a.log), Publish: a.queueClient.Publish,
+		Upload: uploader.UploadMessageBody, SendToQueue: a.queueClient.ForwardStreamRequest, List: a.queueClient.ListStreams,
+		Budget:        message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
+		UploadSlots:   quota.NewPool("message uploads", options.Async.MaxUploads, quotaRule),
+		DownloadSlots: quota.NewPool("message downloads", options.Data.MaxFileTransfers, quotaRule), Log: a.log,
+	})
 	api.HandleJobs(httpapi.JobRoutes{
 		ApplyChanges: a.queueClient.ChangeJobs, GetRun: a.queueClient.GetJobRun, ListRuns: a.queueClient.ListJobRuns,
 		ListJobs:      a.queueClient.ListJobs,

@@ -154,8 +154,9 @@ type Async struct {
 
 // Data holds the settings for the /data routes.
 type Data struct {
-	Visibility       string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private allows internal callers only. Public allows everyone, with an API key if EDGE_API_KEYS_FILE is set."`
-	MaxFileTransfers int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Maximum concurrent uploads of files over 256 KiB, and separately downloads. Further transfers get 429."`
+	Visibility        string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private allows internal callers only. Public allows everyone, with an API key if EDGE_API_KEYS_FILE is set."`
+	StreamsVisibility string `env:"STREAMS_VISIBILITY" envDefault:"Private" alias:"SlimFaas__Streams__DefaultVisibility" doc:"Who may read and administer streams. With Private, internal callers may read them and only operators may change them. Public allows everyone to do both with public streams, with an API key if EDGE_API_KEYS_FILE is set."`
+	MaxFileTransfers  int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Maximum concurrent uploads of files over 256 KiB, and separately downloads. Further transfers get 429."`
 }
 
 // Validate implements settings.Validator.
@@ -165,13 +166,31 @@ func (d *Data) Validate() error {
 
 // isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
 func (d *Data) isPublic(log *slog.Logger) bool {
-	// SlimFaas for .NET also accepts "0" for Public and "1" for Private, so the first two entries mean
-	// public.
-	index := typed.EnumIndex(d.Visibility, "Public", "0", "Private", "1")
-	if index < 0 {
+	isPublic, isValid := parseVisibility(d.Visibility)
+	if !isValid {
 		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", d.Visibility)
 	}
-	return index == 0 || index == 1
+	return isPublic
+}
+
+// areStreamsPublic reports whether external callers may read and administer public streams, and warns if so.
+func (d *Data) areStreamsPublic(log *slog.Logger) bool {
+	isPublic, isValid := parseVisibility(d.StreamsVisibility)
+	if !isValid {
+		log.Warn("EDGE_STREAMS_VISIBILITY is neither Public nor Private, so it is Private", "value", d.StreamsVisibility)
+	}
+	if isPublic {
+		log.Warn("stream administration is public: every caller may read, replay and delete public streams, with a key " +
+			"if EDGE_API_KEYS_FILE is set; set EDGE_STREAMS_VISIBILITY=Private to restrict it")
+	}
+	return isPublic
+}
+
+func parseVisibility(text string) (isPublic, isValid bool) {
+	// SlimFaas for .NET also accepts "0" for Public and "1" for Private, so the first two entries mean
+	// public.
+	index := typed.EnumIndex(text, "Public", "0", "Private", "1")
+	return index == 0 || index == 1, index >= 0
 }
 
 // Drain holds the settings for graceful shutdown.

@@ -62,6 +62,12 @@ func (d *Deliverer) runAttempt(
 		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", grant.GetFunction(), "err", err)
 		return noResponseResult(a, "the stored request cannot be read")
 	}
+	if !message.PrepareStreamMessage(&request, lease.Function.Record(), lease.Function.Spec()) {
+		result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED,
+			"not sent: an external caller published the message, and the function is no longer public for it")
+		result.Status = http.StatusForbidden
+		return result
+	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extraHeaders := http.Header{
 		message.HeaderCallID: {a.id.ElementID()},

@@ -120,6 +120,7 @@ type API struct {
 	jobRunWaiters        atomic.Int64     // number of requests blocked in awaitJobRunAddress
 	dashboard            *DashboardRoutes // nil if the dashboard is disabled
 	dataIsPublic         bool             // external callers may use the /data routes
+	streams              *StreamRoutes    // nil until HandleStreams is called
 
 	proxyWarner untrustedProxyWarner
 }

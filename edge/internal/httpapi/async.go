@@ -265,6 +265,9 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 		refuseInvalidCallID(w)
 		return
 	}
+	if !a.checkStreamCallback(w, r, info, id) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	result, err := a.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
@@ -332,8 +335,10 @@ func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, function
 		return false
 	}
 	f, exists := a.FindFunction(function)
+	id, _ := callid.Parse(info.Name) // the handler has refused an invalid ID
 	switch {
-	case exists && info.MayCall(f, ""):
+	// The delivery of a message is not the call of any external caller, and its stream may be private.
+	case exists && info.MayCall(f, "") && (!id.IsStreamDelivery() || info.isInternalTo(f)):
 		return a.checkAPIKey(w, info, f) // reading a call needs the same key as making the call
 	case info.Caller.IsInternal:
 		return true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // responseWriter wraps the HTTP server's writer for every request. It records the response's status and size
@@ -16,6 +17,8 @@ import (
 type responseWriter struct {
 	accesslog.Writer
 	requestHeader http.Header
+	// addsStreamFields gives every problem the fields that the errors of stream routes have.
+	addsStreamFields bool
 }
 
 var _ problem.Renderer = (*responseWriter)(nil)
@@ -24,6 +27,9 @@ var _ problem.Renderer = (*responseWriter)(nil)
 func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
 	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
 	if !isNavigation(w.requestHeader) {
+		if w.addsStreamFields {
+			return problem.Encode(streams.WithErrorFields(p)), true
+		}
 		return nil, false
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")

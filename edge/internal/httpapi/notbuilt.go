@@ -5,10 +5,7 @@ import "net/http"
 // notImplementedMessages maps the first path segment of each unimplemented route of SlimFaas for .NET to a message
 // that names an alternative.
 var notImplementedMessages = map[string]string{
-	"data": "Durable event streams are not implemented. Dead letters are at /dead-letters/{function} on the internal " +
-		"port.",
-	"publish-stream": "Durable event streams are not implemented. Use POST /publish-event/{event} to reach every ready " +
-		"replica, or POST /async-function/{function} for durable delivery.",
+	"data": "This route is not implemented. Dead letters are at /dead-letters/{function} on the internal port.",
 	"status-data-stream": "The data status stream is not implemented. Use GET /data/sets and GET /data/files to list " +
 		"data.",
 	"status-scaling-stream": "The scaling status stream is not implemented. Use GET /explain/{function} on the internal " +

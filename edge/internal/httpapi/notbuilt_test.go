@@ -16,9 +16,7 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 	fx.addWebhookFunction()
 	workerListener := fx.api.HandleWorkers(httpapi.WorkerRoutes{})
 	for request, want := range map[string]string{
-		"GET /data/streams/orders":          "not implemented",
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
-		"POST /publish-stream/orders":       "/publish-event/",
 		"GET /status-data-stream?kind=sets": "GET /data/sets",
 		"GET /status-scaling-stream":        "/explain/{function}",
 		"GET /status-log-sources?kind=job":  "/logs/{function}",

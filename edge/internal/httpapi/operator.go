@@ -97,7 +97,7 @@ func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 	response, err := o.requestExplanation(r.Context(), name)
 	switch {
 	case err == nil && response.GetFound():
-		writeRawJSON(w, response.GetJson())
+		writeRawJSON(w, a.addStreamWarnings(r.Context(), name, response.GetJson()))
 	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":
 		Refuse(w, validate.Refusal{

@@ -65,6 +65,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	if a.StrictOrigins && a.refuseUnknownLocalhostName(w, r, info, requestRoute) {
 		return nil
 	}
+	info.writer.addsStreamFields = requestRoute.Family.IsStream()
 	if refusal.Status != 0 {
 		Refuse(w, refusal)
 		return nil

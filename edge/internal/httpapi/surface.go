@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
@@ -23,6 +24,7 @@ var responseTypes = map[string]any{
 	"GET /keep-awake":                hold.Progress{},
 	"GET /cluster":                   clusterStatus{},
 	"POST /publish-event/{}/…":       []eventResult{},
+	"POST /publish-stream/{}/…":      streams.Published{},
 	"GET /job/{}":                    []listedRun{},
 	"GET /job/{}/{}":                 job.Status{},
 	"GET /jobs/status":               []jobStatus{},

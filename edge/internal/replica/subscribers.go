@@ -13,10 +13,11 @@ import (
 // functions. It also tracks whether the functions span several namespaces, which publishing must know.
 // Writers hold Set.mu; readers take no lock.
 type eventIndex struct {
-	subscribers              sync.Map             // event name → []*Function, sorted by name and never modified
-	functionCountByNamespace map[string]int       // number of functions in each namespace
-	namespaceOf              map[*Function]string // the namespace under which each function is counted
-	hasMultipleNamespaces    atomic.Bool          // there is more than one namespace
+	subscribers              sync.Map               // event name → []*Function, sorted by name and never modified
+	functionCountByNamespace map[string]int         // number of functions in each namespace
+	namespaceOf              map[*Function]string   // the namespace under which each function is counted
+	hasMultipleNamespaces    atomic.Bool            // there is more than one namespace
+	onlyNamespace            atomic.Pointer[string] // nil unless there is exactly one namespace
 }
 
 // Subscribers returns the functions that subscribe to an event, sorted by name. The caller must not modify the slice.
@@ -68,6 +69,13 @@ func (e *eventIndex) countNamespace(f *Function, newSnapshot *functionSnapshot) 
 		e.functionCountByNamespace[newSnapshot.record.GetNamespace()]++
 	}
 	e.hasMultipleNamespaces.Store(len(e.functionCountByNamespace) > 1)
+	var only *string
+	if len(e.functionCountByNamespace) == 1 {
+		for namespace := range e.functionCountByNamespace {
+			only = &namespace
+		}
+	}
+	e.onlyNamespace.Store(only)
 }
 
 func (e *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {

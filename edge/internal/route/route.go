@@ -68,6 +68,9 @@ const (
 	Hashset
 	Files
 	File
+	PublishStream
+	Streams
+	Stream   // Subpath selects the operation
 	NotBuilt // an unimplemented route of SlimFaas for .NET; Name is its first segment
 	Home
 )
@@ -111,6 +114,7 @@ type pattern struct {
 	noCORS          bool // never send CORS headers
 	requiresKey     bool // external callers need an API key, if keys are configured
 	accessesData    bool // EDGE_DATA_VISIBILITY controls access
+	accessesStreams bool // EDGE_STREAMS_VISIBILITY and the stream's visibility control access
 }
 
 var (
@@ -198,9 +202,13 @@ var patterns = []pattern{
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
 	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
+	{family: PublishStream, metricsLabel: "/publish-stream/{stream}/{**functionPath}", literal: "publish-stream",
+		params: 1, tail: true, methods: []string{"POST"}, requiresKey: true},
+	{family: Streams, metricsLabel: "/data/streams", literal: "data", second: "streams", methods: getOnly,
+		accessesStreams: true},
+	{family: Stream, metricsLabel: "/data/streams/{stream}/{**path}", literal: "data", second: "streams", params: 1,
+		tail: true, methods: []string{"GET", "POST", "DELETE"}, accessesStreams: true},
 	{family: NotBuilt, literal: "data", second: "dead-letters", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "data", second: "streams", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "publish-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
 	{family: NotBuilt, literal: "status-data-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
 	{family: NotBuilt, literal: "status-scaling-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
 	{family: NotBuilt, literal: "status-log-sources", methods: commonMethods, anyOtherMethod: true, tail: true},
@@ -266,6 +274,9 @@ func (f Family) IsOperatorOnly() bool { return patternByFamily[f].operator }
 func (f Family) ForbidsCrossOrigin() bool {
 	return patternByFamily[f].operator || patternByFamily[f].noCORS
 }
+
+// IsStream reports whether the family's routes publish to streams or administer them.
+func (f Family) IsStream() bool { return f == PublishStream || f == Streams || f == Stream }
 
 // RequiresKey reports whether external callers need an API key, if the edge has keys.
 func (f Family) RequiresKey() bool { return patternByFamily[f].requiresKey }

@@ -50,6 +50,8 @@ func (p *pattern) describeAllowedCallers() string {
 		return "callers with a key, where keys are asked for"
 	case p.accessesData:
 		return "callers who may use data"
+	case p.accessesStreams:
+		return "callers who may use streams"
 	case p.callsFunction:
 		return "callers of the function"
 	}

@@ -1,0 +1,32 @@
+package validate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestCheckFileReportsInvalidRetention(t *testing.T) {
+	t.Parallel()
+	r, err := CheckFile([]byte(`
+services:
+  billing:
+    image: billing
+    labels:
+      SlimFaas/Function: "true"
+      SlimFaas/SubscribeStream: orders
+      SlimFaas/StreamMaxAge: tomorrow
+      SlimFaas/StreamMaxLength: "0"
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		`billing: SlimFaas/StreamMaxAge="tomorrow": expected a duration`,
+		`billing: SlimFaas/StreamMaxLength="0": expected a whole number, at least 1`,
+	} {
+		if len(r.Findings) != 2 || !strings.Contains(fmt.Sprint(r.Findings), want) {
+			t.Errorf("findings %v, want two, one with %q", r.Findings, want)
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package async
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// UploadMessageBody uploads the body of a stream message in parts, as for a call, and then passes publish a message that
+// refers to them. The parts are dropped if publish reports that the message was refused. An error means that publish
+// was not called. It is ErrQueueFull, a *EnqueueError, or a read error.
+func (u *Uploader) UploadMessageBody(
+	ctx context.Context, body Body, kind wire.CallerKind, publish func(*wire.PublishMessage) (isRefused bool),
+) error {
+	id, err := callid.New()
+	if err != nil {
+		return err
+	}
+	session, err := u.awaitSession(ctx)
+	if err != nil {
+		return &EnqueueError{
+			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
+		}
+	}
+	up := &upload{Uploader: u, id: id, session: session, callerKind: kind, checksum: crc32.New(crc32cTable)}
+	err = up.sendParts(ctx, body)
+	if err != nil ||
+		publish(&wire.PublishMessage{Id: id[:], Parts: up.partCount, BodySize: up.bytesRead, BodySum: up.checksum.Sum32()}) {
+		up.abortUpload(ctx)
+	}
+	if refused, ok := errors.AsType[*EnqueueError](err); ok && refused.code == wire.Code_CODE_FULL {
+		return ErrQueueFull
+	}
+	return err
+}

@@ -1,0 +1,115 @@
+package httpapi_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// streamFixture is an API whose queue records the last message, or fails with err.
+type streamFixture struct {
+	fixture
+	published *wire.PublishMessage
+	err       error
+}
+
+func newStreamFixture() *streamFixture {
+	fx := &streamFixture{fixture: fixture{functions: replica.NewSet(load.NewTracker())}}
+	fx.api = httpapi.New(httpapi.Options{
+		Functions: fx.functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
+		MaxBodyBytes: 100, FunctionTableSynced: func() bool { return true },
+	})
+	fx.api.HandleStreams(&httpapi.StreamRoutes{
+		Publish: func(_ context.Context, m *wire.PublishMessage) (*wire.OpResult, error) {
+			fx.published = m
+			return &wire.OpResult{Code: wire.Code_CODE_OK, Id: []byte("id")}, fx.err
+		},
+		SendToQueue: func(context.Context, *wire.StreamRequest) (*wire.StreamResponse, error) { return nil, fx.err },
+		Budget:      message.NewBudget(10, 1<<20, quota.Rule{}), Log: slog.New(slog.DiscardHandler),
+	})
+	return fx
+}
+
+func (f *streamFixture) addReplica(name, namespace, host string, trust function.Trust) {
+	f.addFunction(name, function.Specification{DefaultTrust: trust}, &wire.FunctionRecord{
+		Namespace: namespace, OwnNamespace: "home",
+		Replicas: []*wire.Replica{{Name: "r", Host: host, Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}},
+	})
+}
+
+func TestPublisherIdentityAndCredentials(t *testing.T) {
+	t.Parallel()
+	fx := newStreamFixture()
+	// credentials says who gets them: "subscribers", the name of one namespace, or nobody.
+	expect := func(peer string, caller *wire.StreamCaller, credentials string, headers ...string) {
+		t.Helper()
+		w := doRequest(fx.api.PublicHandler(), peer, "POST", "/publish-stream/orders", append(headers, "Cookie: a=b")...)
+		var stored wire.StoredRequest
+		if w.Code != http.StatusAccepted || proto.Unmarshal(fx.published.GetPayload(), &stored) != nil {
+			t.Fatalf("%s: %d %s", peer, w.Code, w.Body)
+		}
+		got := stored.GetPublisher().GetCredentialsNamespace()
+		if slices.ContainsFunc(stored.GetHeaders(), func(h *wire.Header) bool { return h.GetName() == "Cookie" }) {
+			got = "subscribers"
+		}
+		if got != credentials || got == "" && strings.Contains(string(fx.published.GetPayload()), "a=b") ||
+			!proto.Equal(fx.published.GetCaller(), caller) || stored.GetPublisher().GetExternal() == caller.GetTrusted() {
+			t.Errorf("%s with %q: caller %v, credentials for %q, %v", peer, headers, fx.published.GetCaller(), got, &stored)
+		}
+	}
+	fx.addReplica("billing", "a", "10.1.0.1", function.Trusted)
+	fx.addReplica("plugin", "a", "10.1.0.2", function.Untrusted)
+	expect(externalPeer, &wire.StreamCaller{}, "a")
+
+	fx.addReplica("system", "home", "10.1.0.3", function.Trusted)
+	expect(externalPeer, &wire.StreamCaller{}, "")
+	expect(externalPeer, &wire.StreamCaller{}, "subscribers", "SlimFaas-Forward-Credentials: true")
+	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a", Trusted: true}, "subscribers")
+	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers", "Sec-Fetch-Site: cross-site")
+	expect("10.1.0.2:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers")
+	expect("10.1.0.3:1", &wire.StreamCaller{InNamespace: true, Trusted: true}, "subscribers")
+
+	fx.addReplica("twin", "b", "10.1.0.1", function.Trusted)
+	if w := doRequest(fx.api.PublicHandler(), "10.1.0.1:1", "POST", "/publish-stream/orders"); w.Code != 503 {
+		t.Errorf("an address in two namespaces: %d %s", w.Code, w.Body)
+	}
+}
+
+func TestStreamErrorsOfTheQueue(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		err           error
+		status        int
+		outcome, text string
+	}{
+		{queueclient.ErrLeaderTooOld, 503, "none", "older release"},
+		{queueclient.ErrNoLeader, 503, "none", "no quorum"},
+		{queueclient.ErrOutcomeUnknown, 503, "unknown", "may or may not"},
+		{queueclient.ErrFull, 429, "none", "Retry later"},
+	} {
+		fx := newStreamFixture()
+		fx.err = c.err
+		for method, target := range map[string]string{"POST": "/publish-stream/orders", "DELETE": "/data/streams/orders"} {
+			w := doRequest(fx.api.InternalHandler(), loopbackPeer, method, target)
+			if w.Code != c.status || w.Header().Get("Outcome") != c.outcome || w.Header().Get("Retry-After") == "" ||
+				!strings.Contains(w.Body.String(), c.text) || !strings.Contains(w.Body.String(), `"EarliestMessageId":null`) {
+				t.Errorf("%s after %v: %d %v %s", method, c.err, w.Code, w.Header(), w.Body)
+			}
+		}
+	}
+}
