@@ -34,8 +34,8 @@ const (
 	// HeaderAcceptedAt is the time at which the call was accepted, in Unix milliseconds.
 	HeaderAcceptedAt = "SlimFaas-Accepted-At"
 	// HeaderStreamName and HeaderStreamMessageID name the stream message that the call delivers, if any.
-	HeaderStreamName      = "SlimFaas-Stream-Name"
-	HeaderStreamMessageID = "SlimFaas-Stream-Message-Id"
+	HeaderStreamName      = wire.HeaderStreamName
+	HeaderStreamMessageID = wire.HeaderStreamMessageID
 )
 
 // HeaderEvent carries the query-escaped name of an event on its way to a worker.

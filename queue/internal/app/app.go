@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/natsserver"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -88,6 +89,7 @@ type App struct {
 	clusterClient *rpc.ClusterClient // makes RPCs to the leading scaler and the other queue nodes
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
+	streams       *streams.Service
 	apiServer     *serve.Server
 	adminServer   *serve.Server
 
@@ -161,11 +163,15 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}
 	a.openedNode.Store(a.node)
 	adapter := nodeAdapter{a.node}
+	a.streams = streams.New(streams.Config{
+		Node: adapter, Table: a.functionTable, Names: a.nameResolver, MaxBytes: c.StreamBytes, MaxStreams: c.MaxStreams,
+		AbsenceTimeout: c.OrphanDeadAfter, Log: a.log,
+	})
 	limits := c.dispatchLimits()
 	limits.HousekeepingInterval = c.HousekeepingInterval
 	a.dispatcher = dispatch.New(dispatch.Config{
 		NodeName: c.Name, Raft: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
-		Bus: a.busClient, Limits: limits,
+		Bus: a.busClient, Limits: limits, IsOpenToExternalWorkers: a.streams.IsOpenToExternalWorkers,
 		LeaderRedirect: adapter.leaderHint, Logger: a.log,
 		// This returns the reason why a function's response may not be stored, or "" if it may.
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
@@ -190,7 +196,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
-		ProcessStatus: a.processStatus,
+		ProcessStatus: a.processStatus, Streams: a.streams,
 	})
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
@@ -198,6 +204,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Name: c.Name, Node: adapter, Cluster: adapter, PeerClient: a.clusterClient, NotLeader: service.NotLeader,
 		Version: obs.Version, Log: a.log,
 	})
+	// The streams learn of a change first, so that the dispatcher never acts on an older declaration.
+	a.functionTable.OnChange(a.streams.OnFunctionChanged)
 	a.functionTable.OnChange(a.onTableChange)
 	a.node.OnChange(a.dispatcher.OnApplied)
 	a.node.OnChange(service.OnApplied)
@@ -209,6 +217,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.functionTable.OnChange(service.OnFunctionChanged)
 	a.node.OnChange(service.NotifyWorkerChanges)
 	a.node.OnLeading(service.ManageWorkersAsLeader)
+	a.node.OnChange(a.streams.OnApplied)
+	a.node.OnLeading(a.streams.RunAsLeader)
 	a.rpcServer = service
 
 	a.apiServer = serve.New(serve.Options{

@@ -84,8 +84,11 @@ type Retention struct {
 	// StoreBytes limits the total size of the key-value store and the file store that are served under the
 	// URL path /data, which is unrelated to DataDir.
 	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"Maximum total size of all values and files in /data, in bytes. Each item counts as at least 1 KiB. With 0, nothing can be stored."`
+	// StreamBytes and MaxStreams limit all streams together.
+	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, streams without subscribers lose their oldest messages first, then the largest stream. Streams never use more than half of the free disk space. With 0, nothing can be published."`
+	MaxStreams  uint32 `env:"MAX_STREAMS" envDefault:"1000" doc:"Maximum number of streams. The last tenth is reserved for streams that functions subscribe to, and publishing to a further new stream gets 429."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
-	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters. A worker function is removed this long after its last worker disconnects."`
+	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters, and its stream subscriptions before they end. A worker function is removed this long after its last worker disconnects."`
 
 	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
 	// disconnected. A worker is a client that connects to an edge to receive calls. A "key holder" is a

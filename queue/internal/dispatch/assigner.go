@@ -189,7 +189,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 		delete(a.firstBusyResponseAt, c.Call.ID)
 		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Delayed) {
 			if pending := a.pendingGrants[c.Call.ID]; pending == nil {
-				q.cancelledSeqs[c.Call.Seq] = struct{}{}
+				q.markCancelled(c.Call.Seq)
 			}
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -87,6 +88,8 @@ type Config struct {
 	// CheckResponseQuota returns the reason why the function's response to c, of the given size, cannot be
 	// stored for the caller to fetch, or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
+	// IsOpenToExternalWorkers reports whether a worker that connected without credentials may get a stream message.
+	IsOpenToExternalWorkers func(stream.Delivery) bool
 	// LeaderRedirect returns the message that redirects an edge to the current leader.
 	LeaderRedirect func() *wire.NotLeader
 	Logger         *slog.Logger

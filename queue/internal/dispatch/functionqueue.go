@@ -131,6 +131,18 @@ func (q *functionQueue) peekDue() (queuedCall, bool) {
 	return queuedCall{}, false
 }
 
+// minCancelledToPurge keeps markCancelled from rebuilding small heaps.
+const minCancelledToPurge = 1024
+
+// markCancelled marks a call in one of the heaps as finished. The heaps are rebuilt when most of their calls are, as
+// happens when a stream keeps dropping the messages of a function that is down.
+func (q *functionQueue) markCancelled(seq uint64) {
+	q.cancelledSeqs[seq] = struct{}{}
+	if n := len(q.cancelledSeqs); n >= minCancelledToPurge && 2*n > q.dueCalls.Len()+q.delayedCalls.Len() {
+		q.purgeCancelled()
+	}
+}
+
 // consumeCancelled reports whether a call is marked as cancelled, and clears the mark. If so, the caller must
 // remove the call from its heap.
 func (q *functionQueue) consumeCancelled(seq uint64) bool {

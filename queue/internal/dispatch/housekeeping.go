@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
@@ -52,8 +53,10 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 	cutoffMs := time.Now().Add(-d.config.Limits.OrphanedCallTimeout).UnixMilli()
 	expiredIDs := map[raftcmd.ID]bool{}
 	d.config.Raft.View(func(m *fsm.Machine) {
+		streams := fsm.StateOf[*stream.State](m)
 		for _, candidate := range candidates {
-			if c, ok := m.Call(candidate.id); ok && c.EnqueuedUnixMs <= cutoffMs {
+			// The deliveries of a stream are cancelled when the absent function's subscription ends.
+			if c, ok := m.Call(candidate.id); ok && c.EnqueuedUnixMs <= cutoffMs && !streams.HasSubscription(c.ID) {
 				expiredIDs[candidate.id] = true
 			}
 		}

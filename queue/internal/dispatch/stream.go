@@ -209,11 +209,13 @@ func (d *Dispatcher) writeLoop(
 func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.DeliverDown) error) error {
 	shouldSend, timeout := false, time.Duration(0)
 	var function, workload string
+	var isForWorker bool
 	isLeader := d.withAssigner(a, func(now time.Time) {
 		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
 		// tableName is the name by which edges know the function. Workload is the name.namespace of its
 		// Kubernetes workload, or empty.
 		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
+		_, isForWorker = att.functionQueue.WorkerSessions[att.Replica]
 	})
 	if !isLeader {
 		return ErrNotLeading
@@ -222,7 +224,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
-	payload, err := d.config.Raft.Payload(att.Seq)
+	payload, err := d.readPayload(att, isForWorker)
 	if err != nil {
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) {

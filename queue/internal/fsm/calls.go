@@ -38,20 +38,10 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 			return *keyResult
 		}
 	}
-	// The applier embeds the Machine, so a.Machine.lastSeq and a.lastSeq are the same field.
-	a.Machine.lastSeq++
-	newCall := a.allocCall()
-	newCall.id = cmd.ID
-	newCall.seq = a.lastSeq
-	newCall.function = a.internFunction(cmd.Function)
+	newCall := a.addCall(cmd.ID, cmd.Function)
 	newCall.enqueuedAtMs = a.nowMs
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
-	// The backlog is a compact store of queued calls that have not changed since they were accepted. Every
-	// call starts outside it, as a full call struct.
-	a.callsOutsideBacklog[cmd.ID] = newCall
-	a.unfinishedOutsideBacklog.pushBack(newCall)
-	newCall.function.counters.Accepted++
 	payload := cmd.Payload
 	if payload == nil {
 		payload = []byte{} // a nil value would delete the key
@@ -68,11 +58,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 		newCall.extras = &callExtras{expiresAtMs: cmd.ExpireUnixMs, responseRetentionMs: cmd.ResponseRetentionMs}
 	}
 	if bodyUpload != nil {
-		newCall.extras.uploadedBody = &Body{
-			Seq: bodyUpload.seq, Parts: bodyUpload.partCount, PartSize: bodyUpload.partSize, Size: bodyUpload.size,
-			Checksum: cmd.Body.Checksum,
-		}
-		a.removeUploadRecord(bodyUpload)
+		newCall.extras.uploadedBody = a.claimUpload(bodyUpload, cmd.Body.Checksum)
 	}
 	// Usage is the storage accounting that quotas are checked against.
 	a.Machine.addRequestUsage(newCall)
@@ -83,6 +69,19 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 		a.setCallState(newCall, Queued)
 	}
 	return Result{ID: cmd.ID}
+}
+
+// addCall registers a new call, which has no state yet. Every call starts outside the backlog, the compact store of
+// queued calls that have not changed since they were accepted.
+func (a *applier) addCall(id raftcmd.ID, function string) *call {
+	// The applier embeds the Machine, so a.Machine.lastSeq and a.lastSeq are the same field.
+	a.Machine.lastSeq++
+	c := a.allocCall()
+	c.id, c.seq, c.function = id, a.lastSeq, a.internFunction(function)
+	a.callsOutsideBacklog[id] = c
+	a.unfinishedOutsideBacklog.pushBack(c)
+	c.function.counters.Accepted++
+	return c
 }
 
 // grantAttempt starts an attempt to deliver a call, and assigns it to the session of an edge (a proxy
@@ -126,6 +125,10 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		if target.state != Running {
 			return Result{Code: Conflict, Detail: "a call that awaits its callback was sent"}
 		}
+		if target.isAbandoned() {
+			a.finishCall(target, Cancelled)
+			return Result{}
+		}
 		target.attemptCount--
 		target.startedAtMs = target.attempt.previousStartedAtMs
 		previousState := target.attempt.previousState
@@ -145,6 +148,10 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 	target.lastError = truncateError(cmd.Error)
 	if len(cmd.Response) > 0 {
 		a.retainResponse(target, cmd.Response)
+	}
+	if target.isAbandoned() && cmd.Outcome != raftcmd.OutcomeSucceeded && cmd.Outcome != raftcmd.OutcomeAwaitingCallback {
+		a.finishCall(target, Cancelled)
+		return Result{}
 	}
 	switch cmd.Outcome {
 	case raftcmd.OutcomeAwaitingCallback:
@@ -204,6 +211,11 @@ func (a *applier) finishCall(c *call, state State) {
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
 	a.unfinishedOutsideBacklog.remove(c)
+	if state != Dead && c.isOwned() {
+		a.setCallState(c, state)
+		a.forgetCall(c)
+		return
+	}
 	if state != Dead {
 		a.removePayload(c)
 	}
@@ -257,6 +269,10 @@ func (a *applier) setCallState(c *call, state State) {
 	a.Machine.updateUnfinishedUsage(c, previousState, state)
 	a.markDirty(c)
 	a.changes = append(a.changes, Change{Call: c.toCall(), PreviousState: previousState})
+	if previousState != 0 && c.isOwned() {
+		owner, entry := a.ownerOf(c)
+		owner.CallChanged(entry, &a.changes[len(a.changes)-1].Call)
+	}
 }
 
 // countTransition updates the counters for a call that changes state. from is 0 for a new call. The counters
@@ -304,6 +320,7 @@ func (c *call) toCall() Call {
 		snapshot.ResponseSeq = extras.responseSeq
 		snapshot.ResponseExpiresUnixMs = extras.responseExpiresAtMs
 		snapshot.Body = extras.uploadedBody
+		snapshot.Origin = extras.origin
 	}
 	if c.state == Delayed {
 		snapshot.NextAttemptUnixMs = c.nextAttemptAtMs

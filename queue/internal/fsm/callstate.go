@@ -111,6 +111,9 @@ type callExtras struct {
 	responseSize        uint64
 	responseExpiresAtMs int64 // set when the call finishes with a retained response
 	uploadedBody        *Body // nil if there is no uploaded body, or it has been removed
+
+	origin      *Origin // nil unless a kind owns the call
+	isAbandoned bool    // the attempt in progress is the last; see Entry.AbandonCall
 }
 
 // applyCallCommand applies c as part of the log entry that a is applying. handled is false if c is not a

@@ -122,6 +122,8 @@ type Call struct {
 	ResponseSeq           uint64 // payload sequence number of the retained response; 0 if none
 	ResponseExpiresUnixMs int64  // when the retained response expires; set once the call has finished
 	External              bool   // sent by an external caller without an API key
+
+	Origin *Origin // nil unless a kind owns the call; read-only
 }
 
 // Topic identifies the type of object that a Change describes.

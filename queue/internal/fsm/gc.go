@@ -97,13 +97,23 @@ func (a *applier) dropCall(c *call) {
 	case c.state == Dead:
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
-		a.removePayload(c)
+		if c.isOwned() {
+			owner, entry := a.ownerOf(c)
+			owner.DeadLetterDropped(entry, c.id)
+		} else {
+			a.removePayload(c)
+		}
 	case c.extras != nil && c.extras.responseExpiresAtMs != 0:
 		a.callsByResponseExpiry.Pop()
 	default:
 		a.finishedCalls.remove(c)
 	}
 	a.dropResponse(c)
+	a.forgetCall(c)
+}
+
+// forgetCall deletes the record of a finished call that is in no list.
+func (a *applier) forgetCall(c *call) {
 	// The backlog holds only queued calls, so every finished call is in this map.
 	delete(a.callsOutsideBacklog, c.id)
 	// With a nil key and record, this removes the call from the state hash.

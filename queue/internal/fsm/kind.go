@@ -71,6 +71,7 @@ func StateOf[S KindState](m *Machine) (state S) {
 type Entry struct {
 	applier    *applier
 	kindNumber uint8
+	command    raftcmd.KindCommand // the command that KindState.Apply executes; otherwise zero
 }
 
 // Index returns the entry's index in the Raft log. Commands that are batched in one entry share its index.
@@ -136,7 +137,8 @@ func (e *Entry) PutPayload(payload []byte) (seq uint64) {
 func (e *Entry) DeletePayload(seq uint64) { e.applier.deleteRecord(BucketPayload, numberKey(seq)) }
 
 // AcceptCall enqueues an async call as if c had been proposed separately, but atomically with the rest of the
-// entry.
+// entry. The quotas are not checked, because the leader does that before it proposes an Accept. A kind whose
+// commands can cause many calls uses AcceptOwnedCall, and limits them itself.
 func (e *Entry) AcceptCall(c raftcmd.Accept) Result { return e.applier.acceptCall(c) }
 
 // ClaimKey claims the idempotency key of c without enqueuing a call. It returns nil if the key is now stored
@@ -199,7 +201,7 @@ func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	if k.state == nil { // see CheckKinds
 		return Result{Code: Invalid, Detail: unknownKindError(kindCommand.Kind).Error()}, true
 	}
-	return k.state.Apply(&Entry{applier: a, kindNumber: kindCommand.Kind}, kindCommand.Body), true
+	return k.state.Apply(&Entry{applier: a, kindNumber: kindCommand.Kind, command: kindCommand}, kindCommand.Body), true
 }
 
 // loadKindRecord passes a stored record, given as the store operation o (bucket, key and value), to the kind

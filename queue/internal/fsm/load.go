@@ -24,6 +24,10 @@ func Load(appliedIndex uint64, forEachRecord func(func(Op) error) error, kinds .
 	// Finished calls are listed in the order in which they finished, so they can be added only once all are
 	// known.
 	m.addLoadedFinishedCalls()
+	err = m.loadOwnedCalls()
+	if err != nil {
+		return nil, err
+	}
 	return m, nil
 }
 

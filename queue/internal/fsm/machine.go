@@ -33,6 +33,8 @@ type Machine struct {
 	sessionState
 	scalerState
 	kinds [MaxKind + 1]kindInstance // indexed by Kind.Number
+	// callOwners holds the numbers of the kinds that implement CallOwner, in ascending order.
+	callOwners []uint8
 }
 
 // subsystem holds the handlers for one group of related commands and their records.
@@ -53,7 +55,7 @@ var subsystems = [...]subsystem{
 
 // New returns an empty machine that hosts the given kinds in addition to its built-in state.
 func New(kinds ...Kind) *Machine {
-	return &Machine{
+	m := &Machine{
 		recordHashes: make(recordHashMap),
 		callState:    newCallState(),
 		sessionState: sessionState{
@@ -62,6 +64,12 @@ func New(kinds ...Kind) *Machine {
 		scalerState: scalerState{lastActivityMs: make(map[string]int64), overrides: make(map[string]Override)},
 		kinds:       instantiateKinds(kinds),
 	}
+	for number, k := range m.kinds {
+		if _, ok := k.state.(CallOwner); ok {
+			m.callOwners = append(m.callOwners, uint8(number))
+		}
+	}
+	return m
 }
 
 // Apply executes the commands of the log entry with the given index, in order. It returns one result per
@@ -129,6 +137,7 @@ func (a *applier) applyCommand(c raftcmd.Command) Result {
 
 // flush writes the records that are written once per entry.
 func (a *applier) flush() {
+	a.finishKinds()
 	a.flushCalls()
 	a.putRecord(BucketMeta, metaKeyMachineMetadata, a.encodeMetadata())
 }

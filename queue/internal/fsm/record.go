@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // This file encodes records for the store. Records carry no version of their own: the format version of a
@@ -47,6 +49,9 @@ func estimateCallRecordSize(c *call) int {
 	if c.state != Queued || c.extras != nil {
 		n += 64
 	}
+	if c.isOwned() {
+		n += len(c.extras.origin.Tag)
+	}
 	return n
 }
 
@@ -55,7 +60,7 @@ func estimateCallRecordSize(c *call) int {
 // bytes that remain.
 func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
-	b = append(b, byte(c.state))
+	b = appendStateAndOrigin(b, c)
 	b = appendString(b, c.function.name)
 	b = binary.AppendUvarint(b, uint64(c.attemptCount))
 	b = binary.AppendUvarint(b, uint64(c.maxAttempts))
@@ -95,14 +100,22 @@ func appendCall(b []byte, c *call) []byte {
 // because it is the only byte left.
 const externalMarker = 1
 
+// callStateOffset is the position of the state byte in a call's record. The ID precedes it.
+const callStateOffset = len(raftcmd.ID{})
+
 func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	// The key is the 8-byte sequence number. The value starts with the 16-byte ID and one byte for the state.
-	if len(key) != 8 || len(value) < 17 {
+	if len(key) != 8 || len(value) <= callStateOffset {
 		return nil, errMalformedRecord
 	}
-	c := &call{seq: binary.BigEndian.Uint64(key), state: State(value[16])}
+	stateAndFlags := value[callStateOffset]
+	c := &call{seq: binary.BigEndian.Uint64(key), state: State(stateAndFlags &^ (recordHasOrigin | recordIsAbandoned))}
 	copy(c.id[:], value)
-	r := recordReader{buf: value[17:]}
+	r := recordReader{buf: value[callStateOffset+1:]}
+	var origin *Origin
+	if RecordHasOrigin(value) {
+		origin = &Origin{Kind: r.readByte(), PayloadSeq: r.readUint(), Tag: r.readString()}
+	}
 	c.function = m.internFunction(r.readString())
 	c.attemptCount, c.maxAttempts = uint32(r.readUint()), uint32(r.readUint())
 	c.enqueuedAtMs, c.startedAtMs, c.nextAttemptAtMs, c.finishedAtMs = r.readInt(), r.readInt(), r.readInt(), r.readInt()
@@ -120,7 +133,7 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	if len(r.buf) > 1 {
 		c.extras = &callExtras{
 			expiresAtMs: r.readInt(), responseRetentionMs: r.readUint(), responseSeq: r.readUint(),
-			responseExpiresAtMs: r.readInt(),
+			responseExpiresAtMs: r.readInt(), origin: origin, isAbandoned: stateAndFlags&recordIsAbandoned != 0,
 		}
 		if len(r.buf) > 1 {
 			c.extras.uploadedBody = r.readBody()

@@ -119,6 +119,12 @@ func (m *Machine) uploadFor(cmd raftcmd.Accept) (u *upload, rejection *Result) {
 	return u, nil
 }
 
+// claimUpload ends an upload and returns its parts as a body.
+func (a *applier) claimUpload(u *upload, checksum uint32) *Body {
+	a.removeUploadRecord(u)
+	return &Body{Seq: u.seq, Parts: u.partCount, PartSize: u.partSize, Size: u.size, Checksum: checksum}
+}
+
 // dropUpload removes an upload and its parts.
 func (a *applier) dropUpload(u *upload) {
 	a.removeParts(u.seq, u.partCount)

@@ -46,6 +46,7 @@ func (m *Machine) updateUsage(f *function, isExternal bool, update func(*Usage))
 func (m *Machine) updateUnfinishedUsage(c *call, from, to State) {
 	wasUnfinished, isUnfinished := from.isUnfinished(), to.isUnfinished()
 	switch {
+	case c.isOwned(): // counts against no quota
 	case !wasUnfinished && isUnfinished:
 		m.updateUsage(c.function, c.isExternal, func(u *Usage) { u.Calls++ })
 	case wasUnfinished && !isUnfinished:
@@ -112,8 +113,12 @@ func (m *Machine) LoadResponseSizes(payloadSize func(seq uint64) (uint64, error)
 	return nil
 }
 
-// requestSize returns the size of the request in bytes, including an uploaded body.
+// requestSize returns the size of the request in bytes, including an uploaded body. It is 0 if a kind owns the
+// request.
 func (c *call) requestSize() uint64 {
+	if c.isOwned() {
+		return 0
+	}
 	n := uint64(c.payloadSize)
 	if c.extras != nil && c.extras.uploadedBody != nil {
 		n += c.extras.uploadedBody.Size

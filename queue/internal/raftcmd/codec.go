@@ -496,6 +496,7 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 	case opKindCommand:
 		k := KindCommand{Kind: r.readUint8()}
 		k.Body, r.buf = r.buf, nil
+		k.BodyOffset = uint32(bodyEndOffset - len(k.Body))
 		c = k
 	default:
 		return nil, fmt.Errorf("kind %d: %w", op, ErrMalformed)

@@ -77,6 +77,13 @@ func TestAllCommandsRoundTrip(t *testing.T) {
 			a.PayloadOffset = 0
 			got.Commands[i] = a
 		}
+		if k, ok := c.(KindCommand); ok {
+			if k.BodyOffset == 0 || !bytes.HasPrefix(entry[k.BodyOffset:], k.Body) {
+				t.Errorf("body %q of command %d is not at its BodyOffset %d", k.Body, i, k.BodyOffset)
+			}
+			k.BodyOffset = 0
+			got.Commands[i] = k
+		}
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("got  %+v\nwant %+v", got, want)

@@ -263,6 +263,8 @@ type SetInstallation struct{ ID string }
 type KindCommand struct {
 	Kind uint8 // selects the state machine by its fsm.Kind.Number
 	Body []byte
+	// BodyOffset is the byte offset of Body within its entry, like Accept.PayloadOffset.
+	BodyOffset uint32
 }
 
 // RewindClock sets back the state machine's clock, which otherwise only advances. It repairs a clock that a

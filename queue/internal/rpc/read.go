@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -45,7 +46,7 @@ func (s *Server) loadRequest(c fsm.Call) []byte {
 	if c.FinishedUnixMs != 0 && c.State != fsm.Dead {
 		return nil
 	}
-	payload, err := s.config.Node.Payload(c.Seq)
+	payload, err := s.config.Node.Payload(c.PayloadSeq())
 	if err != nil { // the call has just finished
 		s.config.Log.Debug("stored request not available", "id", c.ID.String(), "err", err)
 		return nil
@@ -103,11 +104,13 @@ func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 	if c.Body != nil {
 		size += c.Body.Size
 	}
+	delivery, _ := stream.DeliveryOf(c)
 	return &wire.Call{
 		Id: c.ID[:], Function: s.config.Names.PublicName(c.Function), State: wire.CallState(c.State), Tries: c.Attempts,
 		MaxTries:       maxAttempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
+		Stream: delivery.Stream, StreamMessageId: delivery.MessageID,
 	}
 }
 

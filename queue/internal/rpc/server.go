@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -155,6 +156,8 @@ type Config struct {
 	MaxStatsBytes int64
 	// Data holds the limits for values and files.
 	Data dataapi.Limits
+	// Streams publishes to streams and administers them.
+	Streams *streams.Service
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
 	// ClusterClient.StreamLog.
 	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error

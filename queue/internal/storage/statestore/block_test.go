@@ -372,8 +372,8 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// fileVersionWithKinds is the newest file version that this release knows.
-	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithKinds+1) })
+	// fileVersionWithOrigins is the newest file version that this release knows.
+	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithOrigins+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
 	}

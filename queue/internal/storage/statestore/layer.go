@@ -177,6 +177,13 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 		return err
 	}
 	b.FillPercent = fillPercent
+	hasOrigin := func(item seqValue) bool { return fsm.RecordHasOrigin(item.value) }
+	if bucket == fsm.BucketCall && slices.ContainsFunc(seqValues, hasOrigin) {
+		err = raiseVersion(w.tx, fileVersionWithOrigins)
+		if err != nil {
+			return err
+		}
+	}
 	// Some buckets pack many small values into one bbolt value, a block (see block.go).
 	if layout, ok := blockLayoutOf(bucket); ok {
 		if err := w.writeBlockBucket(layout, seqValues); err != nil {
@@ -210,7 +217,7 @@ func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making the bucket of durable kinds: %w", err)
 	}
-	return b, putMeta(w.tx, keyVersion, fileVersionWithKinds)
+	return b, raiseVersion(w.tx, fileVersionWithKinds)
 }
 
 // put stores a value in b, or deletes the key if the value is nil. checksumID identifies b in the value's

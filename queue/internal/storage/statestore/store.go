@@ -90,6 +90,10 @@ const fileVersionBase = 4
 // then, and rejects it afterwards.
 const fileVersionWithKinds = 5
 
+// fileVersionWithOrigins is the version of a file that has contained a call with an fsm.Origin. It too is raised
+// only with the first such record. It is the newest version.
+const fileVersionWithOrigins = 6
+
 // metaChecksumID stands in for the bucket number, which every checksum covers, for values in bucketMeta.
 const metaChecksumID fsm.Bucket = 255
 
@@ -248,8 +252,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 		if err != nil {
 			return err
 		}
-		if version > fileVersionWithKinds {
-			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithKinds, ErrNewerVersion)
+		if version > fileVersionWithOrigins {
+			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithOrigins, ErrNewerVersion)
 		}
 		outdated = version < fileVersionBase
 		index, err = getMeta(tx, keyApplied)
@@ -301,6 +305,15 @@ func putMeta(tx *bbolt.Tx, key []byte, n uint64) error {
 		return fmt.Errorf("writing the %s of the state: %w", key, err)
 	}
 	return nil
+}
+
+// raiseVersion sets the file's format version, unless that is higher already.
+func raiseVersion(tx *bbolt.Tx, version uint64) error {
+	current, err := getMeta(tx, keyVersion)
+	if err != nil || current >= version {
+		return err
+	}
+	return putMeta(tx, keyVersion, version)
 }
 
 // RaftLogBoltOptions returns the bbolt options for the Raft log's file: fsync on, the freelist in memory only, and a

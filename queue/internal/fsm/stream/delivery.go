@@ -1,0 +1,185 @@
+package stream
+
+import (
+	"container/list"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callid"
+)
+
+// The window of a subscription. A change of these numbers changes the result of commands, and needs a new version of
+// the kind.
+const (
+	// MaxQueuedDeliveries is how many of a subscription's calls may wait for their first attempt.
+	MaxQueuedDeliveries = 100
+	// MaxUnfinishedDeliveries is how many may be unfinished. The difference lets later messages pass those that are
+	// running, or that wait for a retry or a callback.
+	MaxUnfinishedDeliveries = 1000
+)
+
+// delivery is a call that delivers a message. It exists until the call has succeeded, was cancelled, or was dropped
+// as a dead letter.
+type delivery struct {
+	id       raftcmd.ID
+	function string
+	state    fsm.State
+	use      *messageUse
+	// subscription is nil once the subscription has ended or the message has left the stream. The call then no longer
+	// counts for the subscription, whatever becomes of it.
+	subscription *subscription
+}
+
+// messageUse lists the deliveries that need the payload of one message.
+type messageUse struct {
+	stream      *Stream
+	number      uint64
+	payloadSeq  uint64
+	payloadSize uint32
+	body        *fsm.Body
+	deliveries  []*delivery   // in order of acceptance; never empty
+	heldElement *list.Element // in stream.held; nil while the message is retained
+}
+
+// hold records that the message has left its stream, so that only its deliveries keep the payload.
+func (u *messageUse) hold() {
+	u.heldElement = u.stream.held.PushBack(u)
+	u.stream.heldBytes += chargedBytes(u.payloadSize, u.body)
+}
+
+func (d *delivery) isInProgress() bool {
+	return d.state == fsm.Running || d.state == fsm.AwaitingCallback
+}
+
+// detach removes d from its subscription, if it has one.
+func (d *delivery) detach() {
+	if sub := d.subscription; sub != nil {
+		delete(sub.deliveries, d.use.number)
+		sub.countByState[d.state]--
+		d.subscription = nil
+	}
+}
+
+// hasAttemptInProgress reports whether a delivery to the function is running or awaits its callback. An empty name
+// stands for every function.
+func (s *Stream) hasAttemptInProgress(function string) bool {
+	for _, use := range s.uses {
+		for _, d := range use.deliveries {
+			if d.isInProgress() && (function == "" || d.function == function) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// fillWindow turns the subscription's next messages into calls while its window has space.
+func (a applier) fillWindow(stream *Stream, sub *subscription) {
+	record := sub.record
+	for !record.GetSuspended() && record.GetNext() <= stream.record.GetLast() &&
+		sub.countByState[fsm.Queued] < MaxQueuedDeliveries &&
+		len(sub.deliveries)-sub.countByState[fsm.Dead] < MaxUnfinishedDeliveries {
+		number := record.GetNext()
+		record.Next++
+		sub.isDirty = true
+		m := stream.message(number)
+		if !a.isAddressedTo(m, sub) {
+			continue
+		}
+		call := fsm.OwnedCall{
+			ID: deliveryID(sub, number, m), Function: record.GetFunction(), Tag: encodeTag(stream, sub, number),
+			PayloadSeq: m.payloadSeq, PayloadSize: m.payloadSize, Body: stream.messages.bodies[m.payloadSeq],
+			// Autoscaling and alerts thus see how long the message has waited, including the time outside the window.
+			EnqueuedUnixMs: max(m.appendedAtMs, record.GetStartedUnixMs()),
+		}
+		if a.entry.AcceptOwnedCall(call) {
+			a.addDelivery(stream, sub, number, &call, fsm.Queued)
+		} else {
+			a.countGap(stream, sub)
+		}
+	}
+}
+
+// deliveryID returns the ID of the call that delivers a message. Whoever knows the ID can finish the call with a
+// callback, so it cannot be derived from the message's ID.
+func deliveryID(sub *subscription, number uint64, m *message) raftcmd.ID {
+	var input [24]byte
+	copy(input[:], sub.record.GetSecret())
+	binary.BigEndian.PutUint64(input[16:], number)
+	sum := sha256.Sum256(input[:])
+	return raftcmd.ID(callid.ForStreamDelivery(m.appendedAtMs, [10]byte(sum[:])))
+}
+
+// addDelivery registers a call. sub is nil if the call belongs to no subscription.
+func (s *State) addDelivery(stream *Stream, sub *subscription, number uint64, call *fsm.OwnedCall, state fsm.State) {
+	use := stream.uses[number]
+	if use == nil {
+		use = &messageUse{
+			stream: stream, number: number, payloadSeq: call.PayloadSeq, payloadSize: call.PayloadSize, body: call.Body,
+		}
+		stream.uses[number] = use
+	}
+	d := &delivery{id: call.ID, function: call.Function, state: state, use: use, subscription: sub}
+	use.deliveries = append(use.deliveries, d)
+	s.deliveries[d.id] = d
+	if sub != nil {
+		sub.deliveries[number] = d
+		sub.countByState[state]++
+	}
+}
+
+// abandon takes a delivery from its subscription, and allows it no further attempt. A dead letter stays, and so does
+// a call that has no subscription, which an operator has retried.
+func (a applier) abandon(d *delivery) {
+	if d.subscription != nil {
+		d.detach()
+		a.entry.AbandonCall(d.id)
+	}
+}
+
+// CallChanged implements fsm.CallOwner.
+func (s *State) CallChanged(e *fsm.Entry, c *fsm.Call) {
+	d := s.deliveries[c.ID]
+	if sub := d.subscription; sub != nil {
+		sub.countByState[d.state]--
+		sub.countByState[c.State]++
+		if d.isInProgress() && c.State != fsm.Queued || c.State == fsm.Succeeded {
+			sub.record.LastStatus, sub.isDirty = c.LastStatus, true
+		}
+		if c.State == fsm.Succeeded {
+			sub.record.LastAcknowledged = d.use.number
+		}
+	}
+	d.state = c.State
+	s.touch(d.use.stream)
+	if c.State == fsm.Succeeded || c.State == fsm.Cancelled {
+		applier{State: s, entry: e}.removeDelivery(d)
+	}
+}
+
+// DeadLetterDropped implements fsm.CallOwner.
+func (s *State) DeadLetterDropped(e *fsm.Entry, id raftcmd.ID) {
+	applier{State: s, entry: e}.removeDelivery(s.deliveries[id])
+}
+
+// removeDelivery forgets a call that no longer exists, and frees the payload if nothing else needs it.
+func (a applier) removeDelivery(d *delivery) {
+	use, stream := d.use, d.use.stream
+	d.detach()
+	delete(a.deliveries, d.id)
+	a.touch(stream)
+	index := slices.Index(use.deliveries, d)
+	use.deliveries = slices.Delete(use.deliveries, index, index+1)
+	if len(use.deliveries) > 0 {
+		return
+	}
+	delete(stream.uses, use.number)
+	if use.heldElement != nil {
+		stream.held.Remove(use.heldElement)
+		stream.heldBytes -= chargedBytes(use.payloadSize, use.body)
+		a.freePayload(stream, use.payloadSeq, use.payloadSize, use.body)
+	}
+}

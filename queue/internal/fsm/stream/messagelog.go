@@ -1,0 +1,81 @@
+package stream
+
+import "github.com/slimfaas/slimfaas/queue/internal/fsm"
+
+// message is what a node keeps in memory about a retained message. It takes 40 bytes and has no pointers, so that
+// the garbage collector need not scan a backlog of millions.
+type message struct {
+	payloadSeq   uint64 // the key of its payload, and of its record
+	appendedAtMs int64
+	fingerprint  uint64 // of the ID that the publishing edge generated
+	payloadSize  uint32
+	bodySize     uint32
+	audience     uint32 // 1 + an index into State.audiences, or 0 if every subscriber gets the message
+}
+
+const (
+	messagesPerChunk = 256
+	// deduplicationWindow is the number of newest messages among which a repeated append is recognized. An edge
+	// repeats an append as soon as there is a new leader, so few other messages can come between the two.
+	deduplicationWindow = 32 << 10
+)
+
+// messageLog is a queue of messages with access by index. The zero value is empty.
+type messageLog struct {
+	chunks []*[messagesPerChunk]message
+	offset int // of the oldest message in chunks[0]
+	length int
+	// recent maps the fingerprints of the newest deduplicationWindow messages to their numbers.
+	recent map[uint64]uint64
+	// bodies holds the bodies that are stored in parts, by the payloadSeq of their messages.
+	bodies map[uint64]*fsm.Body
+}
+
+// at returns the message at an index, where 0 is the oldest.
+func (l *messageLog) at(index int) *message {
+	index += l.offset
+	return &l.chunks[index/messagesPerChunk][index%messagesPerChunk]
+}
+
+// push appends the message with the given number. body is nil unless it is stored in parts.
+func (l *messageLog) push(number uint64, m message, body *fsm.Body) {
+	if l.length == 0 {
+		l.recent, l.bodies = map[uint64]uint64{}, map[uint64]*fsm.Body{}
+	}
+	if l.length >= deduplicationWindow {
+		l.forgetFingerprint(l.at(l.length-deduplicationWindow), number-deduplicationWindow)
+	}
+	if l.offset+l.length == len(l.chunks)*messagesPerChunk {
+		l.chunks = append(l.chunks, new([messagesPerChunk]message))
+	}
+	*l.at(l.length) = m
+	l.length++
+	l.recent[m.fingerprint] = number
+	if body != nil {
+		l.bodies[m.payloadSeq] = body
+	}
+}
+
+// pop removes the oldest message, which has the given number.
+func (l *messageLog) pop(number uint64) (message, *fsm.Body) {
+	m := *l.at(0)
+	body := l.bodies[m.payloadSeq]
+	delete(l.bodies, m.payloadSeq)
+	l.forgetFingerprint(&m, number)
+	l.offset++
+	l.length--
+	switch {
+	case l.length == 0:
+		*l = messageLog{}
+	case l.offset == messagesPerChunk:
+		l.chunks[0] = nil
+		l.chunks, l.offset = l.chunks[1:], 0
+	}
+	return m, body
+}
+
+func (l *messageLog) forgetFingerprint(m *message, number uint64) {
+	if l.recent[m.fingerprint] == number {
+		delete(l.recent, m.fingerprint)
+	}
+}

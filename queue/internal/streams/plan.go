@@ -1,0 +1,220 @@
+package streams
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Refusal says why a function whose annotation names a stream gets no messages from it.
+type Refusal struct {
+	Stream, Function, Reason string
+}
+
+// tableFunction is a function of the table, as far as streams are concerned.
+type tableFunction struct {
+	declaration
+	publicName string
+	version    *wire.Version
+}
+
+// planner computes the commands that make the subscriptions agree with the function table. It is pure. A command
+// may depend on the result of an earlier one, so the leader plans again until no command is left.
+type planner struct {
+	state      *stream.State
+	functions  map[string]tableFunction // by stored name
+	maxStreams uint32
+	nowUnixMs  int64
+	// isGone reports whether a function that is missing from the table has been so for long enough.
+	isGone func(storedName string) bool
+
+	commands []*wire.StreamCommand
+	refusals []Refusal
+	// nextDeletionUnixMs is when the first unused stream is to be deleted, or 0.
+	nextDeletionUnixMs int64
+	// streamCount and subscriptionCount include what the commands add.
+	streamCount, subscriptionCount int
+}
+
+// request is one function's declaration of one stream.
+type request struct {
+	tableFunction
+	storedName string
+	wanted     function.StreamSubscription
+}
+
+func (r request) isPrivate() bool { return r.wanted.Visibility != function.Public }
+
+func (r request) settings() *wire.StreamSubscribe {
+	settings := &wire.StreamSubscribe{
+		Namespace: r.namespace, Private: r.isPrivate(), Declared: true,
+		RecordEpoch: r.version.GetEpoch(), RecordSeq: r.version.GetSeq(),
+	}
+	if !r.joinsOnly {
+		settings.MaxAgeMs = (time.Duration(max(1, r.wanted.MaxAgeSeconds)) * time.Second).Milliseconds()
+		settings.MaxLength = uint64(max(1, r.wanted.MaxLength))
+	}
+	return settings
+}
+
+func (p *planner) plan() {
+	p.streamCount, p.subscriptionCount = p.state.Counts()
+	requestsByStream := map[string][]request{}
+	for _, storedName := range slices.Sorted(maps.Keys(p.functions)) {
+		f := p.functions[storedName]
+		for _, wanted := range f.streams {
+			requestsByStream[wanted.Name] = append(requestsByStream[wanted.Name], request{f, storedName, wanted})
+		}
+	}
+	// New subscriptions come first, so that a stream's retention does not drop while one subscriber replaces another.
+	for _, name := range slices.Sorted(maps.Keys(requestsByStream)) {
+		if s := p.state.Stream(name); s != nil {
+			p.planRequests(s, requestsByStream[name])
+		} else {
+			p.planCreation(name, requestsByStream[name])
+		}
+	}
+	for _, s := range p.state.Streams() {
+		p.planEndings(s)
+		// A stream that a function names stays, or a refused subscriber would create it with its own visibility.
+		if requestsByStream[s.Info().Name] == nil {
+			p.planDeletionIfUnused(s)
+		}
+	}
+}
+
+// planCreation lets one of the functions create a missing stream. The stream is private if any function asks for
+// that. Functions that agree subscribe in the same log entry.
+func (p *planner) planCreation(name string, requests []request) {
+	isPrivate := slices.ContainsFunc(requests, func(r request) bool { return r.isPrivate() && !r.joinsOnly })
+	creator := slices.IndexFunc(requests, func(r request) bool {
+		return r.isComplete && !r.joinsOnly && r.isPrivate() == isPrivate
+	})
+	reason := ""
+	switch {
+	case creator < 0 && isPrivate:
+		reason = "another function subscribes to the stream as private"
+	case creator < 0:
+		reason = "the stream does not exist, and an external worker cannot create it"
+	case p.streamCount >= int(p.maxStreams):
+		reason = stream.DetailTooManyStreams
+	case p.subscriptionCount >= stream.MaxSubscriptions:
+		reason = stream.DetailTooManySubscriptions
+	default:
+		p.streamCount++
+		p.addSubscription(name, requests[creator], true)
+	}
+	for i, r := range requests {
+		switch {
+		case !r.isComplete:
+		case reason != "":
+			p.refuse(name, r, reason)
+		case i != creator && r.isPrivate() == isPrivate && (!isPrivate || r.namespace == requests[creator].namespace):
+			p.addSubscription(name, r, false)
+		}
+	}
+}
+
+// planRequests starts or updates the subscriptions that functions declare for an existing stream.
+func (p *planner) planRequests(s *stream.Stream, requests []request) {
+	name, existing := s.Info().Name, map[string]stream.Subscriber{}
+	for _, sub := range s.Subscribers() {
+		existing[sub.Function] = sub
+	}
+	for _, r := range requests {
+		if !r.isComplete {
+			continue
+		}
+		reason := s.RefusalReason(r.isPrivate(), r.namespace)
+		if r.joinsOnly && r.isPrivate() {
+			reason = "an external worker gets no private streams"
+		}
+		if reason != "" {
+			p.refuse(name, r, reason)
+		}
+		sub, exists := existing[r.storedName]
+		switch {
+		case !exists && reason == "":
+			p.addSubscription(name, r, false)
+		case !exists || isOlder(r.version, sub.Settings):
+		case reason != "" && !sub.Suspended && s.RefusalReason(r.isPrivate(), r.namespace) != "",
+			reason == "" && (sub.Suspended || !haveSameEffect(sub.Settings, r.settings())):
+			p.addSubscribeCommand(name, r.storedName, r.settings())
+		}
+	}
+}
+
+// planEndings ends the subscriptions of functions that are gone, or that no longer declare them.
+func (p *planner) planEndings(s *stream.Stream) {
+	info := s.Info()
+	for _, sub := range s.Subscribers() {
+		f, isPresent := p.functions[sub.Function]
+		_, isDeclared := f.find(info.Name)
+		switch {
+		case !isPresent && !p.isGone(sub.Function), isPresent && (!f.isComplete || isDeclared):
+		case !isPresent, sub.Settings.GetDeclared() && !isOlder(f.version, sub.Settings):
+			p.commands = append(p.commands, &wire.StreamCommand{
+				Stream: info.Name, Function: sub.Function, Command: &wire.StreamCommand_Unsubscribe{Unsubscribe: true},
+			})
+		case !sub.Settings.GetDeclared():
+			// An operator's subscription stays, but follows the function to another namespace.
+			isRefused := s.RefusalReason(info.Private, f.namespace) != ""
+			if isRefused != sub.Suspended || !isRefused && f.namespace != sub.Settings.GetNamespace() {
+				p.addSubscribeCommand(info.Name, sub.Function, &wire.StreamSubscribe{Namespace: f.namespace, Private: info.Private})
+			}
+		}
+	}
+}
+
+func (p *planner) planDeletionIfUnused(s *stream.Stream) {
+	dueAtMs, isUnused := s.UnusedUntil()
+	switch {
+	case !isUnused:
+	case dueAtMs <= p.nowUnixMs:
+		p.commands = append(p.commands, &wire.StreamCommand{
+			Stream: s.Info().Name, Command: &wire.StreamCommand_SweepUnixMs{SweepUnixMs: p.nowUnixMs},
+		})
+	case p.nextDeletionUnixMs == 0 || dueAtMs < p.nextDeletionUnixMs:
+		p.nextDeletionUnixMs = dueAtMs
+	}
+}
+
+func (p *planner) addSubscription(name string, r request, createStream bool) {
+	if p.subscriptionCount >= stream.MaxSubscriptions {
+		p.refuse(name, r, stream.DetailTooManySubscriptions)
+		return
+	}
+	p.subscriptionCount++
+	settings := r.settings()
+	settings.Create = createStream
+	p.addSubscribeCommand(name, r.storedName, settings)
+}
+
+func (p *planner) addSubscribeCommand(name, storedName string, settings *wire.StreamSubscribe) {
+	p.commands = append(p.commands, &wire.StreamCommand{
+		Stream: name, Function: storedName, MaxStreams: p.maxStreams,
+		Command: &wire.StreamCommand_Subscribe{Subscribe: settings},
+	})
+}
+
+func (p *planner) refuse(name string, r request, reason string) {
+	p.refusals = append(p.refusals, Refusal{Stream: name, Function: r.publicName, Reason: reason})
+}
+
+// isOlder reports whether a record's version precedes that of the record from which the settings came. A new leader's
+// copy of the function table may lag behind that of the previous leader.
+func isOlder(version *wire.Version, settings *wire.StreamSubscribe) bool {
+	return cmp.Or(cmp.Compare(version.GetEpoch(), settings.GetRecordEpoch()),
+		cmp.Compare(version.GetSeq(), settings.GetRecordSeq())) < 0
+}
+
+// haveSameEffect compares settings without the version of their record, which changes with every replica.
+func haveSameEffect(a, b *wire.StreamSubscribe) bool {
+	return a.GetDeclared() == b.GetDeclared() && a.GetNamespace() == b.GetNamespace() &&
+		a.GetMaxAgeMs() == b.GetMaxAgeMs() && a.GetMaxLength() == b.GetMaxLength()
+}
