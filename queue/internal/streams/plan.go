@@ -114,7 +114,8 @@ func (p *planner) planCreation(name string, requests []request) {
 		case !r.isComplete:
 		case reason != "":
 			p.refuse(name, r, reason)
-		case i != creator && r.isPrivate() == isPrivate && (!isPrivate || r.namespace == requests[creator].namespace):
+		case i != creator && r.isPrivate() == isPrivate &&
+			(!isPrivate || !r.joinsOnly && r.namespace == requests[creator].namespace):
 			p.addSubscription(name, r, false)
 		}
 	}

@@ -93,13 +93,22 @@ func EncodeCommand(c *wire.StreamCommand, payload []byte) (raftcmd.Command, erro
 	return raftcmd.KindCommand{Kind: kindNumber, Body: append(body, payload...)}, nil
 }
 
+// decodeCommand is the inverse of EncodeCommand. The payload is the last payloadSize bytes of body.
+func decodeCommand(body []byte) (command *wire.StreamCommand, payloadSize int, ok bool) {
+	size, n := binary.Uvarint(body)
+	if n <= 0 || size > uint64(len(body)-n) {
+		return nil, 0, false
+	}
+	command, end := &wire.StreamCommand{}, n+int(size)
+	return command, len(body) - end, proto.Unmarshal(body[n:end], command) == nil
+}
+
 var resultNoStream = fsm.Result{Code: fsm.NotFound, Detail: "no such stream"}
 
 // Apply implements fsm.KindState.
 func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
-	size, n := binary.Uvarint(body)
-	var command wire.StreamCommand
-	if n <= 0 || size > uint64(len(body)-n) || proto.Unmarshal(body[n:n+int(size)], &command) != nil {
+	command, payloadSize, ok := decodeCommand(body)
+	if !ok {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
 	a, stream := applier{State: s, entry: e}, s.byName[command.GetStream()]
@@ -109,13 +118,13 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	}
 	switch op := command.GetCommand().(type) {
 	case *wire.StreamCommand_Append:
-		return a.appendMessage(&command, len(body)-n-int(size))
+		return a.appendMessage(command, payloadSize)
 	case *wire.StreamCommand_Subscribe:
-		return a.subscribe(stream, &command)
+		return a.subscribe(stream, command)
 	case *wire.StreamCommand_Unsubscribe:
 		return a.unsubscribe(stream, command.GetFunction())
 	case *wire.StreamCommand_Replay:
-		return a.replay(stream, &command)
+		return a.replay(stream, command)
 	case *wire.StreamCommand_Delete:
 		return a.deleteStream(stream)
 	case *wire.StreamCommand_SweepUnixMs:

@@ -1,6 +1,7 @@
 package statestore
 
 import (
+	"errors"
 	"testing"
 
 	"go.etcd.io/bbolt"
@@ -60,5 +61,35 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 		return nil
 	}); err != nil || kindRecords != "arecord" || version() != fileVersionWithKinds {
 		t.Errorf("after a restart: %q, version %d, %v", kindRecords, version(), err)
+	}
+}
+
+// A release without origins must reject a file with such a call by its version, instead of calling it damaged.
+func TestFirstCallWithOriginRaisesFileVersion(t *testing.T) {
+	t.Parallel()
+	s, err := Open(t.TempDir(), 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	callWithState := func(state byte) fsm.Op {
+		return fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(uint64(state)), Value: append(make([]byte, 16), state)}
+	}
+	for i, step := range []struct {
+		ops  []fsm.Op
+		want uint64
+	}{
+		{[]fsm.Op{callWithState(0x01)}, fileVersionBase},
+		// The first record of a kind, which is written later in the transaction, must not lower the version.
+		{[]fsm.Op{callWithState(0x81), {Bucket: fsm.BucketKindRecords, Key: []byte{5}, Value: []byte{1}}}, 6},
+	} {
+		var version uint64
+		err := errors.Join(s.Commit(uint64(i+1), step.ops), s.Flush(uint64(i+1)), s.db.View(func(tx *bbolt.Tx) (err error) {
+			version, err = getMeta(tx, keyVersion)
+			return err
+		}))
+		if err != nil || version != step.want {
+			t.Errorf("step %d: version %d (%v), want %d", i, version, err, step.want)
+		}
 	}
 }

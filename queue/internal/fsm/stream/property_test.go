@@ -1,0 +1,259 @@
+package stream
+
+import (
+	"encoding/binary"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"reflect"
+	"strconv"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+var namespaceOfFunction = map[string]string{"f": "", "g": "team"}
+
+// modelSubscription is what a subscription owes its function, without any notion of a window.
+type modelSubscription struct {
+	owed map[uint64]bool // the retained messages that are addressed to it and not done
+	gaps uint64
+}
+
+// simulation applies random commands to two nodes, one of which restarts now and then, and compares them with each
+// other and with a model.
+type simulation struct {
+	*node
+	restarting    *node
+	random        *rand.Rand
+	subscriptions map[uint64]*modelSubscription // by the ID of the real one
+	previous      raftcmd.Command
+}
+
+// TestRandomCommandsAgreeWithModel checks that no message is lost without being counted, that none is delivered again
+// after it is done, that payloads live exactly as long as they are needed, and that a restart changes nothing.
+func TestRandomCommandsAgreeWithModel(t *testing.T) {
+	seeds := 24
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		seeds = 600
+	}
+	for seed := range seeds {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			s := &simulation{
+				node: newNode(t), random: rand.New(rand.NewPCG(uint64(seed), 0)), subscriptions: map[uint64]*modelSubscription{},
+			}
+			s.maxBytes = []uint64{3000, 20_000, 1 << 20}[seed%3]
+			s.restarting = s.restart()
+			for range 400 {
+				s.nowMs += s.random.Int64N(2000)
+				s.step(s.randomCommands())
+				if s.random.IntN(20) == 0 {
+					s.restarting = s.restarting.restart()
+				}
+			}
+		})
+	}
+}
+
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+func (s *simulation) randomCommands() (commands []raftcmd.Command) {
+	r, calls := s.random, s.calls()
+	name, function := pick(r, "a", "b"), pick(r, "f", "g")
+	command := &wire.StreamCommand{Stream: name, Function: function}
+	switch n := r.IntN(100); {
+	case n < 20:
+		for range pick(r, 1, 1, 1, 3, 60) {
+			request := s.newAppend()
+			request.Audience = pick(r, nil, nil, nil, new(""), new("team"))
+			if r.IntN(8) == 0 {
+				request.Parts, request.BodySize = 1, 300
+				commands = append(commands,
+					raftcmd.PutPart{ID: raftcmd.ID(request.GetId()), Session: s.session, Data: make([]byte, 300)})
+			}
+			s.previous = s.appendCommand(name, request, r.IntN(100))
+			commands = append(commands, s.previous)
+		}
+		return commands
+	case n < 22 && s.previous != nil:
+		return []raftcmd.Command{s.previous}
+	case n < 30:
+		return []raftcmd.Command{s.subscribeCommand(name, function, &wire.StreamSubscribe{
+			Namespace: namespaceOfFunction[function], Private: s.state().Stream(name) != nil && r.IntN(8) == 0,
+			MaxAgeMs: pick[int64](r, 20_000, 200_000), MaxLength: pick[uint64](r, 1, 8, 300),
+		})}
+	case n < 31:
+		command.Command = &wire.StreamCommand_Unsubscribe{Unsubscribe: true}
+	case n < 32:
+		command.Command = &wire.StreamCommand_Delete{Delete: true}
+	case n < 34:
+		command.Command = &wire.StreamCommand_Replay{Replay: &wire.StreamRewind{Number: pick(r, 0, r.Uint64N(200))}}
+	case n < 38 || len(calls) == 0:
+		command = &wire.StreamCommand{Command: &wire.StreamCommand_SweepUnixMs{SweepUnixMs: s.nowMs}}
+	default:
+		return []raftcmd.Command{s.randomCallCommand(calls[r.IntN(min(len(calls), pick(r, 6, 1000)))])}
+	}
+	return []raftcmd.Command{s.encode(command, nil)}
+}
+
+func (s *simulation) randomCallCommand(c fsm.Call) raftcmd.Command {
+	selector := raftcmd.DeadLetterSelector{Function: c.Function, ID: c.ID}
+	switch {
+	case c.State == fsm.Dead:
+		return pick[raftcmd.Command](s.random, raftcmd.Redrive{DeadLetterSelector: selector},
+			raftcmd.Purge{DeadLetterSelector: selector}, raftcmd.CollectGarbage{DeadBeforeUnixMs: s.nowMs - 100_000})
+	case c.Fence != 0:
+		return raftcmd.Finish{ID: c.ID, Fence: c.Fence, Outcome: raftcmd.Outcome(1 + s.random.IntN(6)), Status: 200}
+	case s.random.IntN(20) == 0:
+		return raftcmd.Cancel{ID: c.ID}
+	}
+	return raftcmd.Grant{ID: c.ID, Session: s.session, Replica: "r"}
+}
+
+// step applies one entry and checks the outcome.
+func (s *simulation) step(commands []raftcmd.Command) {
+	callsBefore := s.calls()
+	s.restarting.nowMs = s.nowMs
+	results, restartedResults := s.apply(commands...), s.restarting.apply(commands...)
+	if !reflect.DeepEqual(results, restartedResults) || s.machine.Hash() != s.restarting.machine.Hash() ||
+		!reflect.DeepEqual(describeAll(s.state()), describeAll(s.restarting.state())) {
+		s.t.Fatalf("the restarted node differs: %+v %+v, want %+v %+v",
+			restartedResults, describeAll(s.restarting.state()), results, describeAll(s.state()))
+	}
+	_, isStreamCommand := commands[len(commands)-1].(raftcmd.KindCommand)
+	wasDead := map[[2]uint64]bool{}
+	for _, c := range callsBefore {
+		t, _ := decodeTag(c.Origin.Tag)
+		wasDead[[2]uint64{t.subscriptionID, t.number}] = c.State == fsm.Dead
+		_, exists := s.machine.Call(c.ID)
+		if model := s.subscriptions[t.subscriptionID]; model != nil && !exists && !isStreamCommand {
+			delete(model.owed, t.number) // it has succeeded, or an operator has removed it
+		}
+	}
+	for _, stream := range s.state().all {
+		for _, sub := range stream.subscriptions {
+			s.checkSubscription(stream, sub, wasDead, commands, results)
+		}
+	}
+	s.checkStore()
+}
+
+func describeAll(state *State) (all []any) {
+	for _, stream := range state.all {
+		all = append(all, stream.Info(), stream.Subscriptions(), stream.heldBytes)
+	}
+	return all
+}
+
+// audienceOf returns the audience of a command that appends a message.
+func audienceOf(t testing.TB, c raftcmd.Command) *string {
+	command, _, ok := decodeCommand(c.(raftcmd.KindCommand).Body)
+	if !ok {
+		t.Fatal("the command cannot be decoded")
+	}
+	return command.GetAppend().Audience
+}
+
+// checkSubscription updates the model for the entry, and compares the subscription with it.
+func (s *simulation) checkSubscription(
+	stream *Stream, sub *subscription, wasDead map[[2]uint64]bool, commands []raftcmd.Command, results []fsm.Result,
+) {
+	info, got := stream.Info(), stream.describe(sub)
+	isAddressed := func(audience *string) bool { return audience == nil || *audience == namespaceOfFunction[got.Function] }
+	model := s.subscriptions[sub.id]
+	if model == nil {
+		model = &modelSubscription{owed: map[uint64]bool{}, gaps: got.RetentionGapCount}
+		s.subscriptions[sub.id] = model
+		for number := got.StartSequence; number <= info.Last; number++ {
+			m, _ := stream.Message(number)
+			if isAddressed(m.Audience) {
+				model.owed[number] = true
+			}
+		}
+	}
+	for i, r := range results {
+		if r.ID == raftcmd.ID(info.Generation) && !r.IsDuplicate && isAddressed(audienceOf(s.t, commands[i])) {
+			model.owed[r.IssuedID] = true
+		}
+	}
+	firstOwed := info.Last + 1
+	for number := range model.owed {
+		if number >= info.First {
+			firstOwed = min(firstOwed, number)
+			if number < sub.record.GetNext() && sub.deliveries[number] == nil {
+				s.t.Fatalf("message %d is neither done nor a call: %+v", number, got)
+			}
+			continue
+		}
+		delete(model.owed, number)
+		if !wasDead[[2]uint64{sub.id, number}] {
+			model.gaps++
+		}
+	}
+	for number := range sub.deliveries {
+		if !model.owed[number] {
+			s.t.Fatalf("message %d is a call although it is not owed: %+v", number, got)
+		}
+	}
+	// Only a lack of capacity removes dead letters, which the model does not predict.
+	if got.RetentionGapCount < model.gaps || got.RetentionGapCount > model.gaps && s.maxBytes >= 1<<20 {
+		s.t.Fatalf("%d messages were lost: %+v", model.gaps, got)
+	}
+	model.gaps = got.RetentionGapCount
+	isCaughtUp := sub.record.GetNext() > info.Last
+	switch {
+	case got.AcknowledgedThrough >= firstOwed || got.AcknowledgedThrough+1 < info.First,
+		isCaughtUp && (got.AcknowledgedThrough != firstOwed-1 || got.Lag != uint64(len(model.owed))):
+		s.t.Fatalf("%d messages are owed, starting at %d: %+v", len(model.owed), firstOwed, got)
+	case !isCaughtUp && got.Active && sub.countByState[fsm.Queued] < MaxQueuedDeliveries:
+		s.t.Fatalf("the window has space: %+v", got)
+	}
+}
+
+// checkStore checks that the store has exactly the payloads that are needed, and that they are all counted.
+func (s *simulation) checkStore() {
+	needed, wantBytes := map[string]bool{}, uint64(0)
+	need := func(payloadSeq uint64, body *fsm.Body) {
+		key := string(binary.BigEndian.AppendUint64(nil, payloadSeq))
+		if !needed[key] {
+			wantBytes += chargedBytes(uint32(len(s.store[storeKey{fsm.BucketPayload, key}])), body)
+		}
+		needed[key] = true
+		if body != nil {
+			needed[string(fsm.PartKey(body.Seq, 0))] = true
+		}
+	}
+	for _, stream := range s.state().all {
+		for number := stream.first(); number <= stream.record.GetLast(); number++ {
+			m, _ := stream.Message(number)
+			need(m.PayloadSeq, m.Body)
+		}
+	}
+	for _, c := range s.calls() {
+		need(c.PayloadSeq(), c.Body)
+	}
+	stored, unclaimedParts := map[string]bool{}, 0
+	for k := range s.store {
+		switch {
+		case k.bucket != fsm.BucketPayload:
+		case len(k.key) > 8 && !needed[k.key]:
+			unclaimedParts++
+		default:
+			stored[k.key] = true
+		}
+	}
+	if uploads, _ := s.machine.UploadSizes(); !maps.Equal(stored, needed) || unclaimedParts != uploads {
+		s.t.Fatalf("%d payloads are stored and %d are needed; %d other parts for %d uploads",
+			len(stored), len(needed), unclaimedParts, uploads)
+	}
+	if used := s.state().UsedBytes(); used != wantBytes || used > s.maxBytes || s.machine.TotalUsage() != (fsm.Usage{}) {
+		s.t.Fatalf("streams use %d bytes, want %d of %d; calls use %+v", used, wantBytes, s.maxBytes, s.machine.TotalUsage())
+	}
+	for _, f := range s.machine.Counters() {
+		if !f.IsBalanced() {
+			s.t.Fatalf("unbalanced counters: %+v", f)
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package stream
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func (n *node) subscribe(name, function string, maxLength uint64) {
+	n.apply(n.subscribeCommand(name, function, &wire.StreamSubscribe{MaxAgeMs: 3_600_000, MaxLength: maxLength}))
+}
+
+func TestEvictionOrderAndBackpressure(t *testing.T) {
+	n := newNode(t)
+	n.maxBytes = 10_000
+	n.subscribe("large", "f", 100)
+	n.subscribe("small", "g", 100)
+	publishAndExpect := func(name string, times int, unsubscribed, large, small uint64) {
+		t.Helper()
+		for range times {
+			n.publish(name)
+		}
+		var got [3]uint64
+		for i, name := range []string{"unsubscribed", "large", "small"} {
+			got[i] = n.state().Stream(name).Info().Count
+		}
+		if want := [3]uint64{unsubscribed, large, small}; got != want {
+			t.Fatalf("after publishing to %s, the streams have %v messages, want %v", name, got, want)
+		}
+	}
+	publishAndExpect("unsubscribed", 2, 2, 0, 0)
+	publishAndExpect("small", 1, 2, 0, 1)
+	publishAndExpect("large", 9, 0, 9, 1)
+	if result := n.publish("large"); result.Detail != DetailSubscribersBehind {
+		t.Errorf("a publisher that outruns its subscriber got %+v", result)
+	}
+	publishAndExpect("small", 1, 0, 8, 2)
+	n.nowMs += backpressureMs
+	publishAndExpect("large", 3, 0, 8, 2)
+	if sub, _ := n.state().Stream("large").Subscription("f"); sub.RetentionGapCount != 4 || sub.LastGapUnixMs != n.nowMs {
+		t.Errorf("four messages were lost: %+v", sub)
+	}
+}
+
+func TestPrivateStreamRefusesOthers(t *testing.T) {
+	n := newNode(t)
+	n.apply(n.subscribeCommand("s", "f", &wire.StreamSubscribe{Private: true, Namespace: "team"}))
+	for caller, want := range map[Access]fsm.Code{
+		{}: fsm.NotFound, {Namespace: "team"}: fsm.NotFound, {Internal: true}: fsm.NotFound,
+		{Internal: true, Namespace: "team"}: fsm.OK,
+	} {
+		request := n.newAppend()
+		request.Internal, request.Namespace = caller.Internal, caller.Namespace
+		if got := n.apply(n.appendCommand("s", request, 1))[0]; got.Code != want {
+			t.Errorf("the publisher %+v got %+v", caller, got)
+		}
+	}
+	for _, settings := range []*wire.StreamSubscribe{{Namespace: "team"}, {Private: true}} {
+		if got := n.apply(n.subscribeCommand("s", "g", settings))[0]; got.Code != fsm.Conflict {
+			t.Errorf("the subscriber %v got %+v", settings, got)
+		}
+	}
+	if info := n.state().Stream("s").Info(); !info.Private || info.Subscriptions != 1 || info.Count != 1 {
+		t.Errorf("the stream is %+v", info)
+	}
+}
+
+func TestAttemptOutlivesItsMessageButIsNotRetried(t *testing.T) {
+	n := newNode(t)
+	n.subscribe("s", "f", 1)
+	n.publish("s")
+	finish := n.startAttempt(n.calls()[0].ID, raftcmd.OutcomeRetry)
+	n.publish("s")
+	n = n.restart()
+	deletion := n.encode(&wire.StreamCommand{Stream: "s", Command: &wire.StreamCommand_Delete{Delete: true}}, nil)
+	if c, _ := n.machine.Call(finish.ID); c.State != fsm.Running || n.apply(deletion)[0].Code != fsm.Conflict {
+		t.Fatalf("the attempt must go on, and keep the stream from being deleted: %+v", c)
+	}
+	n.apply(finish)
+	if c, exists := n.machine.Call(finish.ID); exists || n.state().UsedBytes() != 1000 {
+		t.Errorf("after the attempt, the call is %+v and streams use %d bytes", c, n.state().UsedBytes())
+	}
+}
+
+func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
+	n := newNode(t)
+	n.subscribe("s", "f", 10_000)
+	for range 2 * MaxUnfinishedDeliveries {
+		n.publish("s")
+	}
+	for range 2 * MaxUnfinishedDeliveries / MaxQueuedDeliveries {
+		for _, c := range n.calls() {
+			if c.State == fsm.Queued {
+				n.apply(n.startAttempt(c.ID, raftcmd.OutcomeRetry))
+			}
+		}
+	}
+	if sub, _ := n.state().Stream("s").Subscription("f"); sub.RetryScheduled != MaxUnfinishedDeliveries ||
+		sub.Lag != 2*MaxUnfinishedDeliveries {
+		t.Errorf("the subscription is %+v", sub)
+	}
+}
+
+func TestBacklogTakesLittleMemory(t *testing.T) {
+	const count, batchSize = 200_000, 1000
+	heapBytes := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	n := newNode(t)
+	n.store = nil
+	n.subscribe("s", "f", count)
+	before := heapBytes()
+	for range count / batchSize {
+		batch := make([]raftcmd.Command, batchSize)
+		for i := range batch {
+			batch[i] = n.appendCommand("s", n.newAppend(), 200)
+		}
+		n.apply(batch...)
+	}
+	perMessage := (heapBytes() - before) / count
+	t.Logf("%d bytes per message", perMessage)
+	if info := n.state().Stream("s").Info(); perMessage > 64 || info.Count != count {
+		t.Errorf("%d messages take %d bytes each", info.Count, perMessage)
+	}
+}
+
+// FuzzApply checks that no command makes the state machine panic, or leaves records that cannot be loaded.
+func FuzzApply(f *testing.F) {
+	seeds := newNode(f)
+	f.Add(seeds.appendCommand("s", seeds.newAppend(), 3).(raftcmd.KindCommand).Body)
+	f.Add(seeds.subscribeCommand("s", "g", &wire.StreamSubscribe{MaxAgeMs: 1, MaxLength: 1}).(raftcmd.KindCommand).Body)
+	f.Add([]byte{0xff})
+	f.Fuzz(func(t *testing.T, body []byte) {
+		n := newNode(t)
+		n.subscribe("s", "f", 2)
+		n.publish("s")
+		n.apply(raftcmd.KindCommand{Kind: kindNumber, Body: body[:min(len(body), 1<<16)]})
+		if n.restart().machine.Hash() != n.machine.Hash() {
+			t.Error("the state changes when it is loaded")
+		}
+	})
+}
