@@ -6,6 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/operate"
+	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
@@ -13,6 +14,6 @@ import (
 // operator subcommands, the HTTP routes and the metrics. Each package's Surface function contributes its own
 // items. The node's settings are not included.
 func publicInterface() []string {
-	return slices.Concat(operate.Surface(), httpapi.Surface(),
+	return slices.Concat(operate.Surface(), httpapi.Surface(), streamapi.Surface(),
 		obs.DescribeMetrics(obs.NewRegistry("queue"), metrics.Collector{}))
 }

@@ -81,10 +81,10 @@ type Subscription struct {
 	Active   bool   `json:"Active"`
 	// Generation differs from that of the function's earlier subscriptions to the stream.
 	Generation string `json:"Generation"`
-	// StartSequence is the number of the subscription's first message.
+	// StartSequence is the number of the last message before the subscription began.
 	StartSequence uint64 `json:"StartSequence"`
-	// AcknowledgedThrough is the number up to which every message is done, and LastAcknowledged the highest number
-	// of a message that is done.
+	// AcknowledgedThrough is the number up to which every message is done, and LastAcknowledged the number of the
+	// message that succeeded most recently.
 	AcknowledgedThrough uint64 `json:"AcknowledgedThrough"`
 	LastAcknowledged    uint64 `json:"LastAcknowledged"`
 	// RetentionGapCount counts the messages that left the stream before the function had them.

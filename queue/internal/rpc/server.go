@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -169,6 +170,8 @@ type Server struct {
 	waiters longPollWaiters
 	data    *dataapi.Service
 
+	streamAPI *streamapi.API
+
 	scheduleDueTimes dueTimeCache
 	workerWatchState workerWatchState
 	workerNames      workerNameTracker
@@ -184,6 +187,7 @@ func New(c Config) *Server {
 	return &Server{
 		config: c, waiters: longPollWaiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
 		workerNames: workerNameTracker{claimAdded: notify.NewSignal()},
+		streamAPI:   &streamapi.API{Node: c.Node, Streams: c.Streams, Table: c.Table, Names: c.Names},
 	}
 }
 
@@ -205,6 +209,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	// letters.
 	mux.Handle(wireconnect.NewAskServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewStreamServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
 	// withAbortFunc provides the abort function that is passed to Dispatcher.Deliver.

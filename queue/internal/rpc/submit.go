@@ -13,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -81,6 +82,8 @@ type submission struct {
 	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
 	isLogFullReasonCached  bool
 	cachedLogFullReason    string // result of logFullReason
+
+	messages streamapi.Batch
 }
 
 // commandOrigin is the range of operations that a command stems from. An accept, which submits a new call,
@@ -95,6 +98,7 @@ type commandOrigin struct {
 	reservation *dispatch.Reservation // for a grant, until it is passed to Dispatcher.CompleteReservation
 	// dataWrite is set for a write of the /data API, and builds its response.
 	dataWrite *dataapi.PreparedWrite
+	isPublish bool // the command appends a message to a stream
 }
 
 // addOp turns the operation at opIndex into a command or a refusal. It returns how many operations it
@@ -115,6 +119,8 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 		su.addDropUpload(op.DropUpload, opIndex)
 	case *wire.Op_WriteData:
 		return 1, su.addDataWrite(ctx, op.WriteData, opIndex)
+	case *wire.Op_Publish:
+		return 1, su.addPublish(ctx, op.Publish, opIndex)
 	case *wire.Op_Callback:
 		return 1, su.addCallback(ctx, op.Callback, opIndex)
 	case *wire.Op_Cancel:
@@ -449,6 +455,9 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 		}
 		if o.dataWrite != nil {
 			r.Detail, r.Data = "", o.dataWrite.Response(results[i])
+		}
+		if o.isPublish {
+			streamapi.SetResult(r, results[i])
 		}
 		if o.isCallback && r.GetCode() == wire.Code_CODE_STALE {
 			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail

@@ -1,0 +1,106 @@
+package streamapi
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/function"
+	api "github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+func (r *request) listStreams(context.Context) (any, error) {
+	prefix := r.query["prefix"]
+	list := "streams/" + prefix
+	limit, after, err := r.parsePage(list)
+	if err != nil {
+		return nil, err
+	}
+	page := api.Page[api.Stream]{Items: []api.Stream{}}
+	r.viewState(func(state *stream.State) {
+		for _, s := range state.Streams() {
+			info := s.Info()
+			if info.Name <= after || !strings.HasPrefix(info.Name, prefix) || !api.MayRead(r.GetCaller(), scopeOf(info)) {
+				continue
+			}
+			if len(page.Items) == limit {
+				page.NextCursor = newCursor(list, page.Items[limit-1].Name)
+				return
+			}
+			page.Items = append(page.Items, r.describeStream(s, info))
+		}
+	})
+	for i := range page.Items {
+		r.addRefusals(&page.Items[i])
+	}
+	page.Snapshot = r.snapshot
+	return page, nil
+}
+
+func (r *request) getStream(context.Context) (any, error) {
+	var described api.Stream
+	err := r.viewStream(func(s *stream.Stream, info stream.Info) error {
+		described = r.describeStream(s, info)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.addRefusals(&described)
+	return described, nil
+}
+
+func (r *request) deleteStream(ctx context.Context) (any, error) {
+	var generation stream.Generation
+	err := r.viewStream(func(_ *stream.Stream, info stream.Info) error {
+		generation = info.Generation
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return nil, r.Streams.Delete(ctx, r.GetStream(), generation)
+}
+
+func (r *request) wantsDetails() bool {
+	details, _ := typed.Bool(r.query["details"])
+	return details
+}
+
+func (r *request) describeStream(s *stream.Stream, info stream.Info) api.Stream {
+	subscriptions := r.visibleSubscriptions(s, info)
+	described := api.Stream{
+		Name: info.Name, Visibility: function.Public.String(), RetainedMessageCount: info.Count,
+		VisibleFunctionCount: len(subscriptions), MaxAgeSeconds: int64(info.MaxAge / time.Second),
+		MaxLength: info.MaxLength, EarliestMessageID: earliestID(info), Generation: info.Generation.String(),
+		Availability: "Available", RetainedBytes: info.Bytes, Snapshot: r.snapshot,
+	}
+	if info.Private {
+		described.Visibility, described.Namespace = function.Private.String(), info.Namespace
+	}
+	if info.Count > 0 {
+		described.LatestMessageID = new(messageID(info, info.Last))
+		described.OldestAppendedAt = new(time.UnixMilli(info.OldestUnixMs).UTC())
+		described.NewestAppendedAt = new(time.UnixMilli(info.NewestUnixMs).UTC())
+	}
+	if r.wantsDetails() {
+		described.Functions = subscriptions
+	}
+	return described
+}
+
+// addRefusals lists the refused functions that the caller may see, if the request asks for details.
+func (r *request) addRefusals(described *api.Stream) {
+	if !r.wantsDetails() {
+		return
+	}
+	for _, refusal := range r.Streams.Refusals(described.Name) {
+		if r.seesFunction(refusal.Function) {
+			described.Refused = append(described.Refused, api.Refusal{Function: refusal.Function, Reason: refusal.Reason})
+		}
+	}
+	slices.SortFunc(described.Refused, func(a, b api.Refusal) int { return strings.Compare(a.Function, b.Function) })
+}
