@@ -27,6 +27,7 @@ func TestResponsesMatchDocument(t *testing.T) {
 	s.exerciseSchedules()
 	s.exerciseValues()
 	s.exerciseFiles()
+	s.exerciseStreams()
 	s.exerciseWorkers()
 	s.exerciseStatus()
 	s.exerciseInspection()

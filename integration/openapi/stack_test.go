@@ -26,6 +26,7 @@ const functionsYAML = `  shop:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "1"
       SlimFaas/SubscribeEvents: news
+      SlimFaas/SubscribeStream: orders
       SlimFaas/Scale: >-
         {"ReplicaMax":1,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"orders","Url":"METRICS"}],
         "Target":{"Concurrency":4},

@@ -12,6 +12,7 @@ import (
 // handlerPackages are the packages that read the query of a request to the edge.
 var handlerPackages = []string{
 	"edge/internal/httpapi", "shared/logquery", "queue/internal/httpapi", "queue/internal/dataapi",
+	"queue/internal/streamapi",
 }
 
 // checkQueryParameters fails if a handler reads a query parameter that no operation has. The route table does

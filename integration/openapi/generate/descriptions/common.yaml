@@ -230,7 +230,7 @@ headers:
   Content-Range: The byte range in the body, and the size of the whole file.
   ETag: The item's version, a quoted number that grows with each write.
   Link: The URL of the next page, with `rel="next"`. It is absent on the last page.
-  Location: The path at which to read the state of the job run.
+  Location: The path at which to read the state of the job run, or the message.
   Preference-Applied: The preference from the `Prefer` header that SlimFaas applied.
   Retry-After: The number of seconds to wait before retrying.
   Server-Timing: After a cold start, how long each of its phases took.

@@ -102,6 +102,14 @@ problems:
       The request has `since` or `timestamps`, but the log has no times. Either a component runs an older release, or
       only the stored end of a finished job run is left.
     action: Leave out these parameters, or upgrade the component that `detail` names.
+  message-expired:
+    statuses: [410]
+    meaning: >-
+      The message, or the position after which to list messages, is no longer in its stream. It has expired, or the
+      stream was deleted and created again.
+    action: >-
+      Continue with `EarliestMessageId`. To retain messages longer, raise `SlimFaas/StreamMaxAge` or
+      `SlimFaas/StreamMaxLength`.
   method-not-allowed:
     statuses: [405]
     meaning: The route exists but does not accept this method.

@@ -7,7 +7,9 @@ schemas:
       Detail string `json:"detail,omitempty"`; Outcome string `json:"outcome,omitempty"`;
       IDs []Created `json:"ids,omitempty"`;
       Error string `json:"error,omitempty"`; Message string `json:"message,omitempty"`;
-      Known EdgeView `json:"Known,omitempty"` }
+      Known EdgeView `json:"Known,omitempty"`; StreamError string `json:"Error,omitempty"`;
+      EarliestMessageID string `json:"EarliestMessageId,omitempty"` }
+    nullable: [EarliestMessageId]
     text: An error response from SlimFaas, in the format of RFC 9457.
     enums: {outcome: [none, unknown]}
     fields:
@@ -20,6 +22,8 @@ schemas:
       error: "`invalid_timezone` for a schedule with an unknown time zone, as in SlimFaas for .NET."
       message: A sentence that accompanies `error`.
       Known: If no scaler responds to `/explain/{function}`, what the edge itself knows about the function.
+      Error: On the routes of streams, the error's text, as in SlimFaas for .NET.
+      EarliestMessageId: On the routes of streams, null, or with 410 the ID of the oldest message that is left.
 
   CallStatus:
     go: shared/callview.Status
