@@ -189,7 +189,7 @@ func (s streamClient) expect(status int, request string, texts ...string) (got h
 		}
 		return nil
 	})
-	if status >= http.StatusBadRequest && strings.Contains(request[:min(len(request), 25)], "stream") {
+	if status >= http.StatusBadRequest && !strings.Contains(request[:min(len(request), 20)], " /async-") {
 		texts = append(texts, `"type":"urn:slimfaas:`, `"Error":"`, `"EarliestMessageId":`)
 	}
 	if got.Status != status || slices.ContainsFunc(texts, func(t string) bool { return !strings.Contains(got.Body, t) }) {

@@ -155,7 +155,7 @@ func (s *StreamRoutes) serveAdministration(w http.ResponseWriter, r *http.Reques
 	defer reservation.Release()
 	if response := s.queryQueueLeader(w, r, request); response != nil {
 		if streams.IsChange(request.GetOperation()) && response.GetAnswer().GetStatus() < http.StatusBadRequest {
-			s.Log.Info("stream changed by request", "route", r.Method+" "+pattern, "stream", info.Name, "fn", item)
+			s.Log.Info("stream changed by request", "method", r.Method, "stream", info.Name, "path", info.Subpath)
 		}
 		relayStreamResponse(w, info, response.GetAnswer())
 	}
