@@ -260,7 +260,7 @@ func (a AsyncRoutes) writeEnqueueError(w http.ResponseWriter, err error, hasIdem
 // of an async call to which it has responded with 202. Like SlimFaas for .NET, it responds with 200 whether
 // or not the call exists.
 func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	id, err := callid.Parse(info.Params[0])
+	id, err := callid.ParseElementID(info.Params[0])
 	if err != nil {
 		refuseInvalidCallID(w)
 		return
@@ -295,7 +295,7 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 // serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the root path of the
 // call's function.
 func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	id, err := callid.Parse(info.Name)
+	id, err := callid.ParseElementID(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound()) // no call has such an id
 		return
@@ -335,7 +335,7 @@ func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, function
 		return false
 	}
 	f, exists := a.FindFunction(function)
-	id, _ := callid.Parse(info.Name) // the handler has refused an invalid ID
+	id, _ := callid.ParseElementID(info.Name) // the handler has refused an invalid ID
 	switch {
 	// The delivery of a message is not the call of any external caller, and its stream may be private.
 	case exists && info.MayCall(f, "") && (!id.IsStreamDelivery() || info.isInternalTo(f)):

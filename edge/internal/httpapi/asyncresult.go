@@ -17,7 +17,7 @@ import (
 
 // serveCancelCall serves DELETE /async-calls/{id}. Any caller who may read the call may cancel it.
 func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	id, err := callid.Parse(info.Name)
+	id, err := callid.ParseElementID(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
 		return
@@ -73,7 +73,7 @@ func (a AsyncRoutes) writeReadErrorOrAbort(w http.ResponseWriter, r *http.Reques
 
 // serveCallResult serves GET /async-calls/{id}/result with the function's stored response.
 func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	id, err := callid.Parse(info.Name)
+	id, err := callid.ParseElementID(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
 		return

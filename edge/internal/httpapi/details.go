@@ -80,7 +80,7 @@ func (o OperatorRoutes) listAttempts(ctx context.Context, query *wire.AttemptsAs
 
 // serveCallDetails serves /async-calls/{id}/details.
 func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	id, err := callid.Parse(info.Name)
+	id, err := callid.ParseElementID(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
 		return

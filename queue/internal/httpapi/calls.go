@@ -177,7 +177,7 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 	if !r.query.Has(parameter) {
 		return raftcmd.ID{}, nil
 	}
-	id, err := callid.Parse(r.query.Get(parameter))
+	id, err := callid.ParseElementID(r.query.Get(parameter))
 	switch {
 	case err != nil:
 		return raftcmd.ID{}, badRequest(parameter + ": " + err.Error() + ".")

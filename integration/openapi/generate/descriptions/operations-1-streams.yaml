@@ -181,10 +181,10 @@ schemas:
     go: shared/streams.Snapshot
     text: When a response was read from the queue's state.
     fields:
-      CapturedAt: &capturedAt When the response was read from the queue's state.
+      CapturedAt: &capturedAt When the response was read from the queue's state, in RFC 3339 format.
       Revision: &revision A number that increases whenever the queue's state changes.
   StreamPage:
-    go: struct { Items []Stream; NextCursor *string; CapturedAt time.Time; Revision uint64 }
+    go: struct { Items []Stream; NextCursor *string; CapturedAt string; Revision uint64 }
     text: One page of streams.
     fields: &page
       Items: The items of this page.
@@ -192,11 +192,11 @@ schemas:
       CapturedAt: *capturedAt
       Revision: *revision
   MessagePage:
-    go: struct { Items []StreamMessage; NextCursor *string; CapturedAt time.Time; Revision uint64 }
+    go: struct { Items []StreamMessage; NextCursor *string; CapturedAt string; Revision uint64 }
     text: One page of messages.
     fields: *page
   SubscriptionPage:
-    go: struct { Items []Subscription; NextCursor *string; CapturedAt time.Time; Revision uint64 }
+    go: struct { Items []Subscription; NextCursor *string; CapturedAt string; Revision uint64 }
     text: One page of subscriptions.
     fields: *page
   Stream:
