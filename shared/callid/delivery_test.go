@@ -6,7 +6,7 @@ import (
 )
 
 func TestStreamDeliveryID(t *testing.T) {
-	id := ForStreamDelivery(1_700_000_000_123, [10]byte{0xff, 1, 0xff, 3, 4, 5, 6, 7, 8, 9})
+	id := ID{0x01, 0x8b, 0xcf, 0xe5, 0x68, 0x7b, 0x8f, 1, 0xbf, 3, 4, 5, 6, 7, 8, 9}
 	if !id.IsStreamDelivery() || id.Time().UnixMilli() != 1_700_000_000_123 {
 		t.Errorf("%s: stream delivery %v, time %v", id, id.IsStreamDelivery(), id.Time())
 	}

@@ -120,7 +120,8 @@ func TestStreamBacklogSurvivesLeaderChange(t *testing.T) {
 	}
 	oldLeader := c.waitForLeader()
 	demand, err := oldLeader.dispatcher.Demand()
-	if err != nil || len(demand.GetFunctions()) != 1 || demand.GetFunctions()[0].GetQueued() != stream.MaxQueuedDeliveries {
+	if err != nil || len(demand.GetFunctions()) != 1 ||
+		demand.GetFunctions()[0].GetQueued() != stream.MaxQueuedDeliveries {
 		t.Fatalf("the sleeping subscriber has the demand %v (%v)", demand, err)
 	}
 	c.stopNode(oldLeader)

@@ -157,7 +157,8 @@ func (l *leaderLoop) makePlan() *planner {
 		// The table briefly has a workload under two names after the watched namespaces have changed.
 		current, found := names.Lookup(storedName)
 		if found {
-			p.functions[storedName] = tableFunction{declarationOf(current), current.Record.GetName(), current.Record.GetVersion()}
+			record = current.Record
+			p.functions[storedName] = tableFunction{declarationOf(current), record.GetName(), record.GetVersion()}
 		}
 	}
 	stillMissing := map[string]time.Time{}

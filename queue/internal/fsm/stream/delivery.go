@@ -8,7 +8,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/callid"
 )
 
 // The window of a subscription. A change of these numbers changes the result of commands, and needs a new version of
@@ -110,7 +109,13 @@ func deliveryID(sub *subscription, number uint64, m *message) raftcmd.ID {
 	copy(input[:], sub.record.GetSecret())
 	binary.BigEndian.PutUint64(input[16:], number)
 	sum := sha256.Sum256(input[:])
-	return raftcmd.ID(callid.ForStreamDelivery(m.appendedAtMs, [10]byte(sum[:])))
+	// The ID is a UUID that starts with a time, like other call IDs. Its version, 8, marks it as a delivery (see
+	// callid.ID.IsStreamDelivery).
+	var id raftcmd.ID
+	binary.BigEndian.PutUint64(id[:], uint64(m.appendedAtMs)<<16)
+	copy(id[6:], sum[:])
+	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80
+	return id
 }
 
 // addDelivery registers a call. sub is nil if the call belongs to no subscription.
