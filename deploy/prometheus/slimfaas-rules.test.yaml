@@ -269,3 +269,22 @@ tests:
               summary: "shop has a health problem: failing"
               description: "The edges have reported this problem for 2 minutes. To see its cause and remedy, run: slimfaas doctor"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
+  - name: stream messages expire for one subscriber, and the queue's leader changes
+    interval: 1m
+    input_series:
+      - {series: 'slimfaas_stream_last_expired_timestamp_seconds{instance="queue-0", stream="orders", function="mail"}', values: 0x20}
+      - {series: 'slimfaas_stream_last_expired_timestamp_seconds{instance="queue-0", stream="orders", function="billing"}', values: 0 0 110 110 stale}
+      - {series: 'slimfaas_stream_last_expired_timestamp_seconds{instance="queue-1", stream="orders", function="billing"}', values: _ _ _ 110x17}
+    alert_rule_test:
+      - {alertname: SlimFaasStreamMessagesExpired, eval_time: 1m, exp_alerts: []}
+      - alertname: SlimFaasStreamMessagesExpired
+        eval_time: 3m
+        exp_alerts: &messagesExpired
+          - exp_labels: {severity: critical, stream: orders, function: billing}
+            exp_annotations:
+              summary: "Messages of stream orders expired before billing processed them"
+              description: "The function is down or too slow for the stream's retention, and these messages are lost to it. Fix the function, or raise SlimFaas/StreamMaxAge, SlimFaas/StreamMaxLength or QUEUE_STREAM_BYTES. To see its lag, run: slimfaas streams ls orders"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
+      - {alertname: SlimFaasStreamMessagesExpired, eval_time: 11m, exp_alerts: *messagesExpired}
+      - {alertname: SlimFaasStreamMessagesExpired, eval_time: 12m, exp_alerts: []}

@@ -84,6 +84,16 @@ groups:
           description: "The queue keeps them as dead letters. After fixing the cause, retry them with \"slimfaas dead-letters redrive\". To see why they failed, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} dead-letters list {{ $labels.function }}"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
+      # A timestamp also covers messages that expired before Prometheus first scraped the subscription.
+      - alert: SlimFaasStreamMessagesExpired
+        expr: time() - max by (namespace, stream, function) (slimfaas_stream_last_expired_timestamp_seconds > 0) < 600
+        labels:
+          severity: critical
+        annotations:
+          summary: "Messages of stream {{ $labels.stream }} expired before {{ $labels.function }} processed them"
+          description: "The function is down or too slow for the stream's retention, and these messages are lost to it. Fix the function, or raise SlimFaas/StreamMaxAge, SlimFaas/StreamMaxLength or QUEUE_STREAM_BYTES. To see its lag, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} streams ls {{ $labels.stream }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
+
       - alert: SlimFaasScheduleFails
         expr: slimfaas_job_schedule_overdue_seconds > 3600
         for: 10s
@@ -97,7 +107,7 @@ groups:
       # The dashboard's health problems that have no alert of their own. Every edge reports those of all edges.
       # A single burst of failed calls is reported for a minute, which is too short to fire this alert.
       - alert: SlimFaasTrouble
-        expr: max by (namespace, kind, function) (slimfaas_edge_trouble{kind=~"failing|crashing|broken|stuck|node-away|clock-skew|unwatched|no-table"})
+        expr: max by (namespace, kind, function) (slimfaas_edge_trouble{kind=~"failing|crashing|broken|stuck|node-away|clock-skew|unwatched|stream-refused|no-table"})
         for: 2m
         labels:
           severity: warning

@@ -204,7 +204,9 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 		harness.Function{Name: "works", Annotations: map[string]string{
 			"SubscribeEvents": "Public:news", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[]}}`,
 		}},
-		harness.Function{Name: "stuck", Env: map[string]string{"START_DELAY_MS": "3600000"}},
+		harness.Function{Name: "stuck", Env: map[string]string{"START_DELAY_MS": "3600000"}, Annotations: map[string]string{
+			"SubscribeStream": "orders", "StreamMaxAge": "1s",
+		}},
 	)})
 	p := startPrometheus(t, c)
 	jobs := harness.JobClient{T: t, Cluster: c}
@@ -246,6 +248,8 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
 	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
 	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")
+	harness.Must(t, call("POST", "/publish-stream/orders", 202))
+	p.waitForAlert("SlimFaasStreamMessagesExpired stuck", "slimfaas streams ls orders")
 
 	queriesWithoutData := requiredQueries(t)
 	c.Eventually(30*time.Second, "every Grafana query and every series used by an alert has data", func() error {

@@ -29,13 +29,15 @@ const (
 	DeadLetters            Kind = "dead-letters"
 	StoreFull              Kind = "store-full"
 	NamespaceNotWatched    Kind = "unwatched"
+	StreamRefused          Kind = "stream-refused"
+	StreamExpired          Kind = "stream-expired"
 )
 
 // KindsBySeverity lists all kinds, most severe first. If one kind of issue can cause another, it is listed
 // first.
 var KindsBySeverity = []Kind{
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
-	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, DeadLetters,
+	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, StreamRefused, StreamExpired, DeadLetters,
 	StoreFull, NamespaceNotWatched,
 }
 
@@ -77,6 +79,8 @@ type Input struct {
 	Functions          []Function
 	FullStore          *FullStore // nil if the data store has capacity
 	UnwatchedFunctions []string   // have queued calls, but are in a namespace that no scaler watches
+
+	StreamSubscriptions []StreamSubscription
 }
 
 // Find returns all issues, most severe first. A function or job has at most one issue of each kind.
@@ -94,6 +98,7 @@ func Find(input Input, now time.Time) []Issue {
 	}
 	issues = append(issues, findFullStore(input.FullStore)...)
 	issues = append(issues, findUnwatchedNamespaces(input.UnwatchedFunctions)...)
+	issues = append(issues, findStreamIssues(input.StreamSubscriptions)...)
 	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(a.sortRank(), b.sortRank()) })
 	return issues
 }

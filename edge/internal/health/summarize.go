@@ -37,6 +37,8 @@ var mergedTextFormats = map[Kind]string{
 	SlowStart:          "%d functions are not ready.",
 	CallsStuck:         "Calls to %d functions are stuck.",
 	ScheduleFailing:    "Schedules of %d jobs are failing.",
+	StreamRefused:      "Stream subscriptions of %d functions were refused.",
+	StreamExpired:      "%d functions missed stream messages.",
 }
 
 // mergeIssues merges several issues of one kind. The first, which is the most severe, provides the reason and

@@ -31,10 +31,6 @@ const (
 	outcomeWorkerCanceled  = "failed"   // the worker canceled the call, or the call failed in another way
 )
 
-// streamMessagePathPrefix precedes the worker's ID in the path of a relayed stream message. An older edge, which
-// would give a private message to an external worker, finds no worker under that path and rejects the call.
-const streamMessagePathPrefix = "/stream"
-
 // PeerHandler returns the handler for calls that other edges relay to this edge's workers. Those edges have
 // already authorized the callers, and authenticate themselves with token.
 func (h *Hub) PeerHandler(token string) http.Handler {
@@ -47,7 +43,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			return
 		}
 		requestHeader, err := parsePeerRequest(r)
-		c := h.connByID(strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, streamMessagePathPrefix), "/"))
+		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not connected to this edge.")
 			return

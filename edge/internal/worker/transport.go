@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
@@ -116,9 +115,6 @@ type relayedCall struct {
 func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 	hasStreamedBody, fields, target := h.ContentLength != 0 && h.Body == nil, h.YieldFields, h.Host+" "+h.Target
 	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+c.workerID, "edge", "", nil
-	if isStreamMessage(fields) {
-		h.Target = streamMessagePathPrefix + h.Target
-	}
 	h.YieldFields = func(yield func(name, value string)) {
 		yield(headerToken, c.transport.Token)
 		yield(headerTarget, url.QueryEscape(target))
@@ -154,14 +150,6 @@ func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 		return false, c.failure
 	}
 	return true, nil
-}
-
-// isStreamMessage reports whether the header fields are those of a stream message.
-func isStreamMessage(fields func(yield func(name, value string))) (found bool) {
-	if fields != nil {
-		fields(func(name, _ string) { found = found || name == message.HeaderStreamName })
-	}
-	return found
 }
 
 // awaitResponse reads the response header from the other edge. It calls onAccepted for each informational

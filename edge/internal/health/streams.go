@@ -1,0 +1,66 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// expiryNoticeDuration is how long expired stream messages are reported. Nothing brings them back, so only time
+// can clear the issue.
+const expiryNoticeDuration = time.Hour
+
+// StreamSubscription is a function's subscription to a stream that has lost messages or was refused.
+type StreamSubscription struct {
+	Stream, Function string
+	// HasExpired is true if messages left the stream before the function had processed them, most recently
+	// SinceLastExpiry ago.
+	HasExpired      bool
+	SinceLastExpiry time.Duration
+	// Refusal says why the function is not subscribed. It is empty if the function is.
+	Refusal string
+}
+
+// findStreamIssues reports the functions that miss stream messages, with at most one issue of each kind per function.
+func findStreamIssues(subscriptions []StreamSubscription) (issues []Issue) {
+	var expired, refused nameGroups[string]
+	refusals := map[string][]string{}
+	for _, s := range subscriptions {
+		if s.HasExpired && s.SinceLastExpiry < expiryNoticeDuration {
+			expired.add(s.Function, s.Stream)
+		}
+		if s.Refusal != "" {
+			refused.add(s.Function, s.Stream)
+			refusals[s.Function] = append(refusals[s.Function], s.Refusal)
+		}
+	}
+	for _, name := range slices.Sorted(slices.Values(refused.keys)) {
+		issues = append(issues, Issue{
+			Kind: StreamRefused, Severity: Warning, Function: name,
+			Text:   fmt.Sprintf("%s is not subscribed to %s.", name, describeStreams(refused.names[name])),
+			Reason: "The subscription was refused: " + strings.TrimSuffix(refusals[name][0], ".") + ".",
+			Remedy: fmt.Sprintf("Compare its %s with `slimfaas streams`.", function.AnnotationSubscribeStream),
+		})
+	}
+	for _, name := range slices.Sorted(slices.Values(expired.keys)) {
+		issues = append(issues, Issue{
+			Kind: StreamExpired, Severity: Warning, Function: name,
+			Text:   fmt.Sprintf("%s missed messages of %s.", name, describeStreams(expired.names[name])),
+			Reason: "In the last hour, messages expired before the function had processed them.",
+			Remedy: fmt.Sprintf("See how many with `slimfaas streams`, and why with `slimfaas explain %s`. "+
+				"To keep messages longer, raise %s, %s or QUEUE_STREAM_BYTES.",
+				name, function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength),
+		})
+	}
+	return issues
+}
+
+func describeStreams(names []string) string {
+	if len(names) == 1 {
+		return "the stream " + names[0]
+	}
+	return "the streams " + joinNames(names)
+}
