@@ -23,6 +23,9 @@ type Status struct {
 	FinishedAt *string `json:"FinishedAt"`
 	LastStatus *uint32 `json:"LastStatus"` // HTTP status of the latest attempt
 	LastError  *string `json:"LastError"`
+	// Stream and MessageID are present only if the call delivers a stream message.
+	Stream    string `json:"Stream,omitempty"`
+	MessageID string `json:"MessageId,omitempty"`
 }
 
 // States maps call states to their names in the API.
@@ -61,6 +64,7 @@ func NewStatus(id callid.ID, c *wire.Call) Status {
 		Tries: c.GetTries(), MaxTries: c.GetMaxTries(),
 		EnqueuedAt: FormatTime(c.GetEnqueuedUnixMs()), StartedAt: FormatTime(c.GetStartedUnixMs()),
 		NextTryAt: FormatTime(c.GetNextTryUnixMs()), FinishedAt: FormatTime(c.GetFinishedUnixMs()),
+		Stream: c.GetStream(), MessageID: c.GetStreamMessageId(),
 	}
 	if status := c.GetLastStatus(); status != 0 {
 		s.LastStatus = &status

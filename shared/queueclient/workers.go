@@ -18,6 +18,17 @@ func (c *Client) ChangeWorkers(ctx context.Context, r *wire.ChangeWorkersRequest
 		})
 }
 
+// AwaitWorkerStreams waits until a function of workers is subscribed to all of its streams. The queue gives up after
+// wire.WorkerStreamsTimeout.
+func (c *Client) AwaitWorkerStreams(
+	ctx context.Context, r *wire.AwaitWorkerStreamsRequest,
+) (*wire.AwaitWorkerStreamsResponse, error) {
+	return callLeader(ctx, c, "waiting for a worker's subscriptions", wire.WorkerStreamsTimeout,
+		func(ctx context.Context, n *node) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
+			return n.workers.AwaitWorkerStreams(ctx, connect.NewRequest(r))
+		})
+}
+
 // WatchWorkers reads the registered workers. It waits up to r.WaitMs milliseconds for a change.
 func (c *Client) WatchWorkers(ctx context.Context, r *wire.WatchWorkersRequest) (*wire.WatchWorkersResponse, error) {
 	return callLeader(ctx, c, "reading the workers", time.Duration(r.GetWaitMs())*time.Millisecond,

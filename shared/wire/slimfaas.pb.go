@@ -8376,12 +8376,13 @@ type DemandReport struct {
 	Parts     uint32                 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`
 	Functions []*FunctionDemand      `protobuf:"bytes,7,rep,name=functions,proto3" json:"functions,omitempty"`
 	// The next two fields are set only in responses to with_trouble requests. Older queue nodes omit both.
-	Members       []*Member       `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
-	LateSchedules []*LateSchedule `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`    // at most 1,000: those with a failure, then the most overdue
-	FullDataStore *FullDataStore  `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"` // absent: the store has capacity, or the node is older
-	Unwatched     []string        `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                // functions whose calls wait because their namespace is not watched or not known
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Members        []*Member        `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
+	LateSchedules  []*LateSchedule  `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`     // at most 1,000: those with a failure, then the most overdue
+	FullDataStore  *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`  // absent: the store has capacity, or the node is older
+	Unwatched      []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                 // functions whose calls wait because their namespace is not watched or not known
+	StreamProblems []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"` // at most 1,000; only with with_trouble
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DemandReport) Reset() {
@@ -8491,6 +8492,82 @@ func (x *DemandReport) GetUnwatched() []string {
 	return nil
 }
 
+func (x *DemandReport) GetStreamProblems() []*StreamProblem {
+	if x != nil {
+		return x.StreamProblems
+	}
+	return nil
+}
+
+// StreamProblem is a function that misses messages of a stream.
+type StreamProblem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Refusal       string                 `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`                                  // tells users why the function is not subscribed; empty: messages have expired
+	ExpiredAgoMs  uint64                 `protobuf:"varint,4,opt,name=expired_ago_ms,json=expiredAgoMs,proto3" json:"expired_ago_ms,omitempty"` // since a message last left the stream before the function had processed it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamProblem) Reset() {
+	*x = StreamProblem{}
+	mi := &file_slimfaas_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamProblem) ProtoMessage() {}
+
+func (x *StreamProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
+func (*StreamProblem) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *StreamProblem) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *StreamProblem) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *StreamProblem) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *StreamProblem) GetExpiredAgoMs() uint64 {
+	if x != nil {
+		return x.ExpiredAgoMs
+	}
+	return 0
+}
+
 // LateSchedule is a job schedule that has not had a successful run since it was due.
 type LateSchedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8505,7 +8582,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8517,7 +8594,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8530,7 +8607,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -8589,7 +8666,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +8678,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +8691,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -8711,7 +8788,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8723,7 +8800,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8736,7 +8813,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -8757,7 +8834,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8769,7 +8846,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8782,7 +8859,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -8806,7 +8883,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8818,7 +8895,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8831,7 +8908,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -8889,7 +8966,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8901,7 +8978,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8914,7 +8991,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -8954,7 +9031,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8966,7 +9043,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8979,7 +9056,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9037,7 +9114,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9049,7 +9126,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9062,7 +9139,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9103,7 +9180,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9115,7 +9192,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9128,7 +9205,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9188,7 +9265,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9200,7 +9277,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9213,7 +9290,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -9272,7 +9349,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9284,7 +9361,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9297,7 +9374,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -9335,7 +9412,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9347,7 +9424,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9360,7 +9437,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10016,7 +10093,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\rR\x04open\"\x9e\x03\n" +
+	"\x04open\x18\x03 \x01(\rR\x04open\"\xe3\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -10029,7 +10106,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0elate_schedules\x18\t \x03(\v2\x19.slimfaas.v1.LateScheduleR\rlateSchedules\x12B\n" +
 	"\x0ffull_data_store\x18\n" +
 	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\x12\x1c\n" +
-	"\tunwatched\x18\v \x03(\tR\tunwatched\"\x8f\x01\n" +
+	"\tunwatched\x18\v \x03(\tR\tunwatched\x12C\n" +
+	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\"\x83\x01\n" +
+	"\rStreamProblem\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\x12$\n" +
+	"\x0eexpired_ago_ms\x18\x04 \x01(\x04R\fexpiredAgoMs\"\x8f\x01\n" +
 	"\fLateSchedule\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1d\n" +
@@ -10213,7 +10296,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -10333,24 +10416,25 @@ var file_slimfaas_proto_goTypes = []any{
 	(*WorkCount)(nil),            // 115: slimfaas.v1.WorkCount
 	(*DrainReport)(nil),          // 116: slimfaas.v1.DrainReport
 	(*DemandReport)(nil),         // 117: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 118: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 119: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 120: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 121: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 122: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 123: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 124: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 125: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 126: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 127: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 128: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 129: slimfaas.v1.EventResult
-	nil,                          // 130: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 131: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 132: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 133: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 134: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 135: slimfaas.v1.ReadFileRequest
+	(*StreamProblem)(nil),        // 118: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 119: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 120: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 121: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 122: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 123: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 124: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 125: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 126: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 127: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 128: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 129: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 130: slimfaas.v1.EventResult
+	nil,                          // 131: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 132: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 133: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 134: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 135: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 136: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -10367,10 +10451,10 @@ var file_slimfaas_proto_depIdxs = []int32{
 	26,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	131, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	132, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
 	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	36,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	132, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	133, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -10435,7 +10519,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	98,  // 79: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
 	97,  // 80: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
 	8,   // 81: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	130, // 82: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	131, // 82: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
 	93,  // 83: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
 	93,  // 84: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
 	99,  // 85: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
@@ -10455,66 +10539,67 @@ var file_slimfaas_proto_depIdxs = []int32{
 	112, // 99: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
 	73,  // 100: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
 	93,  // 101: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	119, // 102: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	120, // 102: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
 	80,  // 103: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	118, // 104: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	133, // 105: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	123, // 106: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	73,  // 107: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	134, // 108: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	127, // 109: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	129, // 110: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 111: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 112: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 113: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 114: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 115: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 116: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 117: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 118: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 119: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 120: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 121: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 122: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 123: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 124: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	131, // 125: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	135, // 126: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	100, // 127: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 128: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	83,  // 129: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	84,  // 130: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	85,  // 131: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	87,  // 132: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	89,  // 133: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 134: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 135: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 136: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 137: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 138: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 139: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 140: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 141: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 142: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 143: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 144: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	117, // 145: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 146: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 147: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	132, // 148: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 149: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	101, // 150: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 151: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	86,  // 152: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 153: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 154: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 155: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	90,  // 156: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	134, // [134:157] is the sub-list for method output_type
-	111, // [111:134] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	119, // 104: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	134, // 105: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	118, // 106: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	124, // 107: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	73,  // 108: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	135, // 109: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	128, // 110: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	130, // 111: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 112: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 113: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 114: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 115: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 116: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 117: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 118: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 119: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 120: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 121: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 122: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 123: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 124: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 125: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	132, // 126: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	136, // 127: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	100, // 128: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 129: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	83,  // 130: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	84,  // 131: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	85,  // 132: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	87,  // 133: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	89,  // 134: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 135: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 136: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 137: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 138: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 139: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 140: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 141: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 142: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 143: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 144: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 145: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	117, // 146: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 147: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 148: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	133, // 149: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 150: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	101, // 151: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 152: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	86,  // 153: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 154: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	86,  // 155: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 156: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	90,  // 157: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	135, // [135:158] is the sub-list for method output_type
+	112, // [112:135] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10561,14 +10646,14 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[114].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[115].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   122,
+			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

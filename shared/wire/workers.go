@@ -1,5 +1,7 @@
 package wire
 
+import "time"
+
 const (
 	// KindWorker is the FunctionRecord.Kind of a function that is served by workers: processes that connect
 	// to an edge over WebSocket. The value comes from SlimFaas for .NET.
@@ -11,6 +13,8 @@ const (
 	// MaxWorkerChanges is how many connected workers an edge may report to the queue in one request, and how
 	// many disconnected ones.
 	MaxWorkerChanges = 512
+	// WorkerStreamsTimeout is how long the queue waits for the subscriptions of a new worker to start.
+	WorkerStreamsTimeout = 3 * time.Second
 )
 
 // WorkerName returns the replica name of the worker with the given ID.

@@ -695,6 +695,102 @@ func (*EndWorkerCallResponse) Descriptor() ([]byte, []int) {
 	return file_workers_proto_rawDescGZIP(), []int{8}
 }
 
+type AwaitWorkerStreamsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      *WorkerFunction        `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitWorkerStreamsRequest) Reset() {
+	*x = AwaitWorkerStreamsRequest{}
+	mi := &file_workers_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitWorkerStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitWorkerStreamsRequest) ProtoMessage() {}
+
+func (x *AwaitWorkerStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_workers_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitWorkerStreamsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitWorkerStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_workers_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *AwaitWorkerStreamsRequest) GetFunction() *WorkerFunction {
+	if x != nil {
+		return x.Function
+	}
+	return nil
+}
+
+type AwaitWorkerStreamsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Verdict       WorkerVerdict          `protobuf:"varint,1,opt,name=verdict,proto3,enum=slimfaas.v1.WorkerVerdict" json:"verdict,omitempty"`
+	NotNow        string                 `protobuf:"bytes,2,opt,name=not_now,json=notNow,proto3" json:"not_now,omitempty"` // tells users why the verdict is unspecified
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitWorkerStreamsResponse) Reset() {
+	*x = AwaitWorkerStreamsResponse{}
+	mi := &file_workers_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitWorkerStreamsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitWorkerStreamsResponse) ProtoMessage() {}
+
+func (x *AwaitWorkerStreamsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_workers_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitWorkerStreamsResponse.ProtoReflect.Descriptor instead.
+func (*AwaitWorkerStreamsResponse) Descriptor() ([]byte, []int) {
+	return file_workers_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *AwaitWorkerStreamsResponse) GetVerdict() WorkerVerdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return WorkerVerdict_WORKER_VERDICT_UNSPECIFIED
+}
+
+func (x *AwaitWorkerStreamsResponse) GetNotNow() string {
+	if x != nil {
+		return x.NotNow
+	}
+	return ""
+}
+
 // WorkerCommand is the command in the Raft log. Its fields are applied in the order of their numbers.
 type WorkerCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -710,7 +806,7 @@ type WorkerCommand struct {
 
 func (x *WorkerCommand) Reset() {
 	*x = WorkerCommand{}
-	mi := &file_workers_proto_msgTypes[9]
+	mi := &file_workers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +818,7 @@ func (x *WorkerCommand) String() string {
 func (*WorkerCommand) ProtoMessage() {}
 
 func (x *WorkerCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[9]
+	mi := &file_workers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +831,7 @@ func (x *WorkerCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCommand.ProtoReflect.Descriptor instead.
 func (*WorkerCommand) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{9}
+	return file_workers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WorkerCommand) GetEndedSessions() []uint64 {
@@ -832,7 +928,12 @@ const file_workers_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06status\x18\x03 \x01(\rR\x06status\"\x17\n" +
-	"\x15EndWorkerCallResponse\"\xed\x01\n" +
+	"\x15EndWorkerCallResponse\"T\n" +
+	"\x19AwaitWorkerStreamsRequest\x127\n" +
+	"\bfunction\x18\x01 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\"k\n" +
+	"\x1aAwaitWorkerStreamsResponse\x124\n" +
+	"\averdict\x18\x01 \x01(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\averdict\x12\x17\n" +
+	"\anot_now\x18\x02 \x01(\tR\x06notNow\"\xed\x01\n" +
 	"\rWorkerCommand\x12%\n" +
 	"\x0eended_sessions\x18\x01 \x03(\x04R\rendedSessions\x12\x16\n" +
 	"\x06leaves\x18\x02 \x03(\tR\x06leaves\x12\x16\n" +
@@ -847,11 +948,12 @@ const file_workers_proto_rawDesc = "" +
 	"\x1cWORKER_VERDICT_CONFIGURATION\x10\x03\x12\x1c\n" +
 	"\x18WORKER_VERDICT_NAMESPACE\x10\x04\x12\x1f\n" +
 	"\x1bWORKER_VERDICT_STORED_CALLS\x10\x05\x12\"\n" +
-	"\x1eWORKER_VERDICT_STREAM_CONFLICT\x10\x062\x94\x02\n" +
+	"\x1eWORKER_VERDICT_STREAM_CONFLICT\x10\x062\xfb\x02\n" +
 	"\rWorkerService\x12V\n" +
 	"\rChangeWorkers\x12!.slimfaas.v1.ChangeWorkersRequest\x1a\".slimfaas.v1.ChangeWorkersResponse\x12S\n" +
 	"\fWatchWorkers\x12 .slimfaas.v1.WatchWorkersRequest\x1a!.slimfaas.v1.WatchWorkersResponse\x12V\n" +
-	"\rEndWorkerCall\x12!.slimfaas.v1.EndWorkerCallRequest\x1a\".slimfaas.v1.EndWorkerCallResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
+	"\rEndWorkerCall\x12!.slimfaas.v1.EndWorkerCallRequest\x1a\".slimfaas.v1.EndWorkerCallResponse\x12e\n" +
+	"\x12AwaitWorkerStreams\x12&.slimfaas.v1.AwaitWorkerStreamsRequest\x1a'.slimfaas.v1.AwaitWorkerStreamsResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
 
 var (
 	file_workers_proto_rawDescOnce sync.Once
@@ -866,19 +968,21 @@ func file_workers_proto_rawDescGZIP() []byte {
 }
 
 var file_workers_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_workers_proto_goTypes = []any{
-	(WorkerVerdict)(0),            // 0: slimfaas.v1.WorkerVerdict
-	(*Worker)(nil),                // 1: slimfaas.v1.Worker
-	(*WorkerFunction)(nil),        // 2: slimfaas.v1.WorkerFunction
-	(*WorkerJoin)(nil),            // 3: slimfaas.v1.WorkerJoin
-	(*ChangeWorkersRequest)(nil),  // 4: slimfaas.v1.ChangeWorkersRequest
-	(*ChangeWorkersResponse)(nil), // 5: slimfaas.v1.ChangeWorkersResponse
-	(*WatchWorkersRequest)(nil),   // 6: slimfaas.v1.WatchWorkersRequest
-	(*WatchWorkersResponse)(nil),  // 7: slimfaas.v1.WatchWorkersResponse
-	(*EndWorkerCallRequest)(nil),  // 8: slimfaas.v1.EndWorkerCallRequest
-	(*EndWorkerCallResponse)(nil), // 9: slimfaas.v1.EndWorkerCallResponse
-	(*WorkerCommand)(nil),         // 10: slimfaas.v1.WorkerCommand
+	(WorkerVerdict)(0),                 // 0: slimfaas.v1.WorkerVerdict
+	(*Worker)(nil),                     // 1: slimfaas.v1.Worker
+	(*WorkerFunction)(nil),             // 2: slimfaas.v1.WorkerFunction
+	(*WorkerJoin)(nil),                 // 3: slimfaas.v1.WorkerJoin
+	(*ChangeWorkersRequest)(nil),       // 4: slimfaas.v1.ChangeWorkersRequest
+	(*ChangeWorkersResponse)(nil),      // 5: slimfaas.v1.ChangeWorkersResponse
+	(*WatchWorkersRequest)(nil),        // 6: slimfaas.v1.WatchWorkersRequest
+	(*WatchWorkersResponse)(nil),       // 7: slimfaas.v1.WatchWorkersResponse
+	(*EndWorkerCallRequest)(nil),       // 8: slimfaas.v1.EndWorkerCallRequest
+	(*EndWorkerCallResponse)(nil),      // 9: slimfaas.v1.EndWorkerCallResponse
+	(*AwaitWorkerStreamsRequest)(nil),  // 10: slimfaas.v1.AwaitWorkerStreamsRequest
+	(*AwaitWorkerStreamsResponse)(nil), // 11: slimfaas.v1.AwaitWorkerStreamsResponse
+	(*WorkerCommand)(nil),              // 12: slimfaas.v1.WorkerCommand
 }
 var file_workers_proto_depIdxs = []int32{
 	1,  // 0: slimfaas.v1.WorkerJoin.worker:type_name -> slimfaas.v1.Worker
@@ -887,19 +991,23 @@ var file_workers_proto_depIdxs = []int32{
 	0,  // 3: slimfaas.v1.ChangeWorkersResponse.verdicts:type_name -> slimfaas.v1.WorkerVerdict
 	2,  // 4: slimfaas.v1.WatchWorkersResponse.functions:type_name -> slimfaas.v1.WorkerFunction
 	1,  // 5: slimfaas.v1.WatchWorkersResponse.workers:type_name -> slimfaas.v1.Worker
-	3,  // 6: slimfaas.v1.WorkerCommand.join:type_name -> slimfaas.v1.WorkerJoin
-	8,  // 7: slimfaas.v1.WorkerCommand.succeeded:type_name -> slimfaas.v1.EndWorkerCallRequest
-	4,  // 8: slimfaas.v1.WorkerService.ChangeWorkers:input_type -> slimfaas.v1.ChangeWorkersRequest
-	6,  // 9: slimfaas.v1.WorkerService.WatchWorkers:input_type -> slimfaas.v1.WatchWorkersRequest
-	8,  // 10: slimfaas.v1.WorkerService.EndWorkerCall:input_type -> slimfaas.v1.EndWorkerCallRequest
-	5,  // 11: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
-	7,  // 12: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
-	9,  // 13: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	2,  // 6: slimfaas.v1.AwaitWorkerStreamsRequest.function:type_name -> slimfaas.v1.WorkerFunction
+	0,  // 7: slimfaas.v1.AwaitWorkerStreamsResponse.verdict:type_name -> slimfaas.v1.WorkerVerdict
+	3,  // 8: slimfaas.v1.WorkerCommand.join:type_name -> slimfaas.v1.WorkerJoin
+	8,  // 9: slimfaas.v1.WorkerCommand.succeeded:type_name -> slimfaas.v1.EndWorkerCallRequest
+	4,  // 10: slimfaas.v1.WorkerService.ChangeWorkers:input_type -> slimfaas.v1.ChangeWorkersRequest
+	6,  // 11: slimfaas.v1.WorkerService.WatchWorkers:input_type -> slimfaas.v1.WatchWorkersRequest
+	8,  // 12: slimfaas.v1.WorkerService.EndWorkerCall:input_type -> slimfaas.v1.EndWorkerCallRequest
+	10, // 13: slimfaas.v1.WorkerService.AwaitWorkerStreams:input_type -> slimfaas.v1.AwaitWorkerStreamsRequest
+	5,  // 14: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
+	7,  // 15: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
+	9,  // 16: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
+	11, // 17: slimfaas.v1.WorkerService.AwaitWorkerStreams:output_type -> slimfaas.v1.AwaitWorkerStreamsResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_workers_proto_init() }
@@ -913,7 +1021,7 @@ func file_workers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_workers_proto_rawDesc), len(file_workers_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,12 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), RefusesWrites: store.GetRefusing(),
 		}
 	}
+	for _, p := range queueStats.GetStreamProblems() {
+		input.StreamProblems = append(input.StreamProblems, health.StreamProblem{
+			Stream: p.GetStream(), Function: p.GetFunction(), Refusal: p.GetRefusal(),
+			SinceLastExpiry: time.Duration(p.GetExpiredAgoMs()) * time.Millisecond,
+		})
+	}
 	for _, s := range queueStats.GetLateSchedules() {
 		input.LateSchedules = append(input.LateSchedules, health.LateSchedule{
 			Job: s.GetJob(), Schedule: s.GetSchedule(), HasActiveRun: s.GetRunning(), LastFailure: s.GetFailure(),

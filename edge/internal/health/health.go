@@ -80,7 +80,7 @@ type Input struct {
 	FullStore          *FullStore // nil if the data store has capacity
 	UnwatchedFunctions []string   // have queued calls, but are in a namespace that no scaler watches
 
-	StreamSubscriptions []StreamSubscription
+	StreamProblems []StreamProblem
 }
 
 // Find returns all issues, most severe first. A function or job has at most one issue of each kind.
@@ -98,7 +98,7 @@ func Find(input Input, now time.Time) []Issue {
 	}
 	issues = append(issues, findFullStore(input.FullStore)...)
 	issues = append(issues, findUnwatchedNamespaces(input.UnwatchedFunctions)...)
-	issues = append(issues, findStreamIssues(input.StreamSubscriptions)...)
+	issues = append(issues, findStreamIssues(input.StreamProblems)...)
 	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(a.sortRank(), b.sortRank()) })
 	return issues
 }

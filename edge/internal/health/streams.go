@@ -13,23 +13,21 @@ import (
 // can clear the issue.
 const expiryNoticeDuration = time.Hour
 
-// StreamSubscription is a function's subscription to a stream that has lost messages or was refused.
-type StreamSubscription struct {
+// StreamProblem is a function that misses messages of a stream.
+type StreamProblem struct {
 	Stream, Function string
-	// HasExpired is true if messages left the stream before the function had processed them, most recently
-	// SinceLastExpiry ago.
-	HasExpired      bool
+	// Refusal says why the function is not subscribed. If it is empty, messages have left the stream before the
+	// function had processed them, most recently SinceLastExpiry ago.
+	Refusal         string
 	SinceLastExpiry time.Duration
-	// Refusal says why the function is not subscribed. It is empty if the function is.
-	Refusal string
 }
 
 // findStreamIssues reports the functions that miss stream messages, with at most one issue of each kind per function.
-func findStreamIssues(subscriptions []StreamSubscription) (issues []Issue) {
+func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 	var expired, refused nameGroups[string]
 	refusals := map[string][]string{}
-	for _, s := range subscriptions {
-		if s.HasExpired && s.SinceLastExpiry < expiryNoticeDuration {
+	for _, s := range problems {
+		if s.Refusal == "" && s.SinceLastExpiry < expiryNoticeDuration {
 			expired.add(s.Function, s.Stream)
 		}
 		if s.Refusal != "" {

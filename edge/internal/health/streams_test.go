@@ -7,11 +7,11 @@ import (
 )
 
 func TestStreamIssues(t *testing.T) {
-	issues := Find(Input{StreamSubscriptions: []StreamSubscription{
-		{Stream: "orders", Function: "mail", HasExpired: true},
-		{Stream: "orders", Function: "billing", HasExpired: true, SinceLastExpiry: 59 * time.Minute},
-		{Stream: "refunds", Function: "billing", HasExpired: true, SinceLastExpiry: time.Second},
-		{Stream: "orders", Function: "recovered", HasExpired: true, SinceLastExpiry: time.Hour},
+	issues := Find(Input{StreamProblems: []StreamProblem{
+		{Stream: "orders", Function: "mail"},
+		{Stream: "orders", Function: "billing", SinceLastExpiry: 59 * time.Minute},
+		{Stream: "refunds", Function: "billing", SinceLastExpiry: time.Second},
+		{Stream: "orders", Function: "recovered", SinceLastExpiry: time.Hour},
 		{Stream: "orders", Function: "audit", Refusal: "the stream is public"},
 		{Stream: "orders", Function: "export", Refusal: "the stream is public"},
 	}}, time.Now())

@@ -33,9 +33,6 @@ const (
 	HeaderTryNumber = "SlimFaas-Try-Number"
 	// HeaderAcceptedAt is the time at which the call was accepted, in Unix milliseconds.
 	HeaderAcceptedAt = "SlimFaas-Accepted-At"
-	// HeaderStreamName and HeaderStreamMessageID name the stream message that the call delivers, if any.
-	HeaderStreamName      = "SlimFaas-Stream-Name"
-	HeaderStreamMessageID = "SlimFaas-Stream-Message-Id"
 )
 
 // HeaderEvent carries the query-escaped name of an event on its way to a worker.

@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Errors for a call that gets no response, or an incomplete one.
@@ -112,8 +113,8 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	if ca.id != "" {
 		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
 		origin := protocol.StreamOrigin{
-			StreamName: internalHeader.Get(message.HeaderStreamName),
-			MessageID:  internalHeader.Get(message.HeaderStreamMessageID),
+			StreamName: internalHeader.Get(wire.HeaderStreamName),
+			MessageID:  internalHeader.Get(wire.HeaderStreamMessageID),
 		}
 		if origin.StreamName != "" {
 			ca.restrictIfExternal(r, internalHeader)

@@ -34,6 +34,8 @@ const (
 // fakeQueue accepts every registration. It also stands in for the scaler, by passing each change back to the hub as a
 // record of the function table.
 type fakeQueue struct {
+	Queue // nil; the workers of these tests have no streams
+
 	hub     *Hub
 	results chan *wire.EndWorkerCallRequest // async results that the hub has sent directly to the queue
 

@@ -49,6 +49,8 @@ const (
 type Queue interface {
 	ChangeWorkers(context.Context, *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error)
 	EndWorkerCall(context.Context, *wire.EndWorkerCallRequest) error
+	// AwaitWorkerStreams waits until a registered function is subscribed to its streams.
+	AwaitWorkerStreams(context.Context, *wire.AwaitWorkerStreamsRequest) (*wire.AwaitWorkerStreamsResponse, error)
 }
 
 // Options configures a Hub. All fields are required.

@@ -87,7 +87,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	defer timeout.Stop()
 	select {
 	case <-c.listedInFunctionTable:
-		return "", ""
+		return c.awaitSubscriptions()
 	case <-timeout.C:
 	case <-c.ctx.Done():
 	}
@@ -95,6 +95,28 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 		return "", "no scaler that supports streams has added the worker to the function table yet; try again"
 	}
 	return "", "no scaler has added the worker to the function table yet; try again"
+}
+
+// awaitSubscriptions waits until the worker's function is subscribed to its streams, so that it gets every message
+// that is published after the registration was accepted. The results are those of register.
+func (c *conn) awaitSubscriptions() (permanentRefusal, retryReason string) {
+	if !c.hasStreams {
+		return "", ""
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, queueTimeout+wire.WorkerStreamsTimeout)
+	defer cancel()
+	resp, err := c.hub.Queue.AwaitWorkerStreams(ctx, &wire.AwaitWorkerStreamsRequest{Function: c.function})
+	switch {
+	case errors.Is(err, queueclient.ErrLeaderTooOld): // nobody can publish yet
+		return "", ""
+	case err != nil:
+		return "", "the queue is not responding; try again"
+	case resp.GetVerdict() == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED:
+		return "", ""
+	case resp.GetVerdict() == wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT:
+		return protocol.RefusalStreamConflict, ""
+	}
+	return "", resp.GetNotNow() + "; try again"
 }
 
 // requestVerdict submits the registration of a new worker and waits for the queue's verdict.

@@ -4,6 +4,7 @@
 package metrics
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -202,7 +203,7 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 	} {
 		out <- d
 	}
-	for _, d := range jobDescs {
+	for _, d := range slices.Concat(jobDescs, streamDescs) {
 		out <- d
 	}
 }
@@ -223,6 +224,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var oldestWait map[string]time.Duration
 	var jobState jobSnapshot
 	var dataMetrics []prometheus.Metric
+	var streams []streamSnapshot
 	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
 		// The call of usePublicNames below needs the home namespace, the Kubernetes namespace whose workloads
@@ -235,6 +237,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		uploadCount, uploadSize = m.UploadSizes()
 		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
 		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), storedDataMetrics(m)
+		if nodeIsLeader {
+			streams = snapshotStreams(m)
+		}
 		for _, s := range m.Sessions() {
 			if !s.Expired {
 				liveSessions++
@@ -280,6 +285,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(sessions, float64(liveSessions))
 
 	jobState.collect(out, now)
+	for i := range streams {
+		c.collectStream(out, &streams[i])
+	}
 	for _, metric := range dataMetrics {
 		out <- metric
 	}

@@ -118,6 +118,8 @@ var rolesByProcedure = map[string][]string{
 
 	wireconnect.WorkerServiceChangeWorkersProcedure: {RoleEdge},
 	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
+
+	wireconnect.WorkerServiceAwaitWorkerStreamsProcedure: {RoleEdge},
 	wireconnect.WorkerServiceWatchWorkersProcedure:  {RoleScaler},
 
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},

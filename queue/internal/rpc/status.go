@@ -88,11 +88,12 @@ func (s *Server) Demand(
 
 // addHealthDetails adds to the report what health checks need: the cluster's members, the job schedules that
 // have become due and not succeeded since, whether the data store is full, the functions that have calls in a
-// Kubernetes namespace that the scaler no longer watches, and the counts of dead letters (permanently failed
-// calls). It adds an entry for each function that has only dead letters.
+// Kubernetes namespace that the scaler no longer watches, the functions that miss stream messages, and the
+// counts of dead letters (permanently failed calls). It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
+	report.StreamProblems = s.streamProblems(time.Now().UnixMilli())
 	var functions []fsm.FunctionCounters
 	s.config.Node.View(func(m *fsm.Machine) {
 		functions = m.Counters()

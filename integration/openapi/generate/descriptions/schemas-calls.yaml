@@ -39,6 +39,8 @@ schemas:
       FinishedAt: When the call reached a final state, or null if it has not.
       LastStatus: The HTTP status of the latest attempt, or null if there was no response.
       LastError: Why the latest attempt failed, or null.
+      Stream: The stream whose message the call delivers. Absent for any other call.
+      MessageId: The ID of that message.
   CallSummary:
     go: shared/callview.Line
     text: An async call in a list. Times are in RFC 3339 format.

@@ -40,14 +40,15 @@ function Subscribers({ subscriptions }) {
 }
 
 function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
+  const maxLength = stream.MaxLength === 1 ? "1 message" : `${formatDecimal(stream.MaxLength)} messages`;
+  const retention = ` Keeps up to ${maxLength} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
   return html`
     <div class="stream">
       <h3>${Name}</h3>
       <p class="quiet">
         ${Visibility}${Namespace && ` to namespace ${Namespace}`},${" "}
         ${pluralize(stream.RetainedMessageCount, "message")} (${formatSize(stream.RetainedBytes)}).
-        Keeps up to ${formatDecimal(stream.MaxLength)} for ${formatSeconds(stream.MaxAgeSeconds)}.
-        ${Functions.length === 0 && " No subscribers."}
+        ${retention}${Functions.length === 0 && " No subscribers."}
       </p>
       ${Functions.length > 0 && html`<${Subscribers} subscriptions=${Functions} />`}
       ${Refused.map((refusal) => html`
