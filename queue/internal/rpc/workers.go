@@ -117,6 +117,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName())
+		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, f)
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
 			// already registered in this session: the join only updates the worker's status, so it needs no
@@ -137,6 +138,12 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			// A departed name is a function name whose workers have all left. Such names are limited for each
 			// owner: an API key's owner, all external workers together, or a namespace.
 			p.response.NotNow = "too many names of disconnected workers have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
+			continue
+		case hasStreamConflict:
+			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT
+			continue
+		case streamRetryReason != "":
+			p.response.NotNow = streamRetryReason
 			continue
 		}
 		// CallsWait tells the state machine that unfinished calls are stored under the name.

@@ -27,6 +27,10 @@ func (s *Service) Subscribe(ctx context.Context, name string, generation stream.
 		return &Error{NotFound, "no such function"}
 	}
 	declared := declarationOf(entry)
+	if entry.Record.GetKind() == wire.KindWorker && !declared.isComplete {
+		// An older edge would pass private messages and credentials on to an external worker.
+		return &Error{Conflict, "the function's workers were registered by an edge or a scaler of an older release"}
+	}
 	settings := &wire.StreamSubscribe{Namespace: declared.namespace}
 	s.config.Node.View(func(m *fsm.Machine) {
 		if current := fsm.StateOf[*stream.State](m).Stream(name); current != nil {
