@@ -48,9 +48,8 @@ func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 			Kind: StreamExpired, Severity: Warning, Function: name,
 			Text:   fmt.Sprintf("%s missed messages of %s.", name, describeStreams(expired.names[name])),
 			Reason: "In the last hour, messages expired before the function had processed them.",
-			Remedy: fmt.Sprintf("See how many with `slimfaas streams`, and why with `slimfaas explain %s`. "+
-				"To keep messages longer, raise %s, %s or QUEUE_STREAM_BYTES.",
-				name, function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength),
+			Remedy: fmt.Sprintf("See how many with `slimfaas streams`. Fix the function, or raise %s, %s or "+
+				"QUEUE_STREAM_BYTES.", function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength),
 		})
 	}
 	return issues
