@@ -155,7 +155,8 @@ func testStreamNamespaces(s streamClient) {
 	for caller, isVisible := range map[*wire.StreamCaller]bool{teamA: true, teamB: false} {
 		body := ask(caller, wire.StreamOperation_STREAM_OPERATION_READ_BODY, "orders", confined)
 		list := ask(caller, wire.StreamOperation_STREAM_OPERATION_LIST_MESSAGES, "orders", "")
-		if (body.GetStatus() == http.StatusOK) != isVisible || strings.Contains(string(list.GetBody()), confined) != isVisible {
+		if (body.GetStatus() == http.StatusOK) != isVisible ||
+			strings.Contains(string(list.GetBody()), confined) != isVisible {
 			s.t.Errorf("%v reads a message of team-a: %v, %v", caller, body, list)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// UploadMessageBody uploads the body of a stream message in parts, as for a call, and then passes publish a message that
-// refers to them. The parts are dropped if publish reports that the message was refused. An error means that publish
-// was not called. It is ErrQueueFull, a *EnqueueError, or a read error.
+// UploadMessageBody uploads the body of a stream message in parts, as for a call, and then passes publish a message
+// that refers to them. The parts are dropped if publish reports that the message was refused. An error means that
+// publish was not called. It is ErrQueueFull, a *EnqueueError, or a read error.
 func (u *Uploader) UploadMessageBody(
 	ctx context.Context, body Body, kind wire.CallerKind, publish func(*wire.PublishMessage) (isRefused bool),
 ) error {

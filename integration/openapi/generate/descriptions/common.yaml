@@ -228,7 +228,7 @@ headers:
   Accept-Ranges: Always `bytes`, because downloads support `Range`.
   Content-Disposition: The file's name.
   Content-Range: The byte range in the body, and the size of the whole file.
-  ETag: The item's version, a quoted number that grows with each write.
+  ETag: The item's version, a quoted number that grows with each write. For a stream message, its quoted ID.
   Link: The URL of the next page, with `rel="next"`. It is absent on the last page.
   Location: The path at which to read the state of the job run, or the message.
   Preference-Applied: The preference from the `Prefer` header that SlimFaas applied.

@@ -107,11 +107,14 @@ sections:
     text: Returns the body as an attachment, whatever its content type. The publisher's headers cannot be read.
     parameters: [range]
     responses:
-      200: {text: The whole body., media: [application/octet-stream], headers: [Accept-Ranges, Content-Disposition]}
+      200:
+        text: The whole body.
+        media: [application/octet-stream]
+        headers: [ETag, Accept-Ranges, Content-Disposition]
       206:
         text: The requested range.
         media: [application/octet-stream]
-        headers: [Accept-Ranges, Content-Disposition, Content-Range]
+        headers: [ETag, Accept-Ranges, Content-Disposition, Content-Range]
     problems: [bad-request, message-expired, range-not-satisfiable, full, unavailable]
   - route: GET /data/streams/{stream}/functions
     id: listSubscriptions
