@@ -245,7 +245,7 @@ func (s *stack) probeRoutes() {
 
 	s.probe(http.MethodPost, "/async-function/steady/events", markerHeader, "text")
 	for _, path := range []string{
-		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/streams/x",
+		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/status-data-stream",
 		"/logs/steady", "/logs/nobody",
 		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x",
 		"/function/steady/echo",
