@@ -89,7 +89,7 @@ sections:
     problems: &messageProblems [bad-request, message-expired, unavailable]
   - route: GET /data/streams/{stream}
     id: readStream
-    summary: List messages (short form)
+    summary: List messages by the short path
     text: The same as `GET /data/streams/{stream}/messages`.
     parameters: [streamLimit, afterMessage]
     responses: *messages
@@ -103,7 +103,7 @@ sections:
     problems: *messageProblems
   - route: GET /data/streams/{stream}/messages/{messageId}/body
     id: getMessageBody
-    summary: Download a message's body
+    summary: Download the body of a message
     text: Returns the body as an attachment, whatever its content type. The publisher's headers cannot be read.
     parameters: [range]
     responses:
