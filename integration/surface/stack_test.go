@@ -39,6 +39,7 @@ const functionsYAML = `  steady:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "1"
+      SlimFaas/SubscribeStream: orders
       SlimFaas/Configuration: '{"DefaultAsync":{"TimeoutRetries":[],"HttpStatusRetries":[]}}'
   patient:
     command: [PROGRAM]
