@@ -14,8 +14,9 @@ import (
 type EventLoop interface {
 	// Park moves an idle connection into the event loop, which serves its next requests.
 	Park(*DetachedConn)
-	// Recall gives all connections back to the server, and waits until that is done. Connections passed to
-	// Park afterwards are given back immediately.
+	// Recall gives all connections back to the server, and waits until that is done. A connection whose
+	// response has begun may stay in the event loop until that response ends. Connections passed to Park
+	// afterwards are given back immediately.
 	Recall()
 }
 
@@ -175,10 +176,12 @@ func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 	old := d.conn
 	c := &conn{
 		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer, tag: old.tag,
-		servedOnFastPath: true, crlfSkipper: old.crlfSkipper, readAhead: readAhead,
+		servedOnFastPath: old.servedOnFastPath || d.requestCount > 0 || finishRequest != nil,
+		crlfSkipper:      old.crlfSkipper, readAhead: readAhead,
 		detachBackoff: old.detachBackoff.afterReattach(d.requestCount),
 	}
 	c.onFastPath.Store(true)
+	c.bytesRead.Store(int64(len(readAhead))) // so that the connection does not count as unused
 	if stillOpen := d.fastPath.server.conns.replace(old, c); !stillOpen || err != nil {
 		_ = c.Close()
 	}

@@ -48,7 +48,7 @@ func newFastPath(s *Server) *fastPath {
 		handoversStopped: make(chan struct{}),
 	}
 	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
-	p.acceptGoroutine.Go(func() { p.acceptLoop(s.listener) })
+	p.acceptGoroutine.Go(p.acceptFromListener)
 	if s.options.AdoptsConns {
 		p.acceptGoroutine.Go(func() { p.acceptLoop(s.adopted) })
 	}
@@ -147,11 +147,12 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			continue
 		}
 		reqCtx := &requestContext{Context: ctx, conn: c}
-		r, size := http1.ReadRequest(reqCtx, input)
-		// ReadRequest returns nil and the request's total size if only part of the body is missing.
+		parser := &http1.RequestParser{AllowClose: true} // not reused, because the handler may keep the request
+		r, size := parser.Read(reqCtx, input)
+		// Read returns nil and the request's total size if only part of the body is missing.
 		if r == nil && size > len(input) && size <= cap(input) {
 			input = c.readMore(input, size, bodyWaitTimeout)
-			r, size = http1.ReadRequest(reqCtx, input)
+			r, size = parser.Read(reqCtx, input)
 		}
 		if r == nil {
 			return p.awaitRequestStart(c, &input) && p.handOverToNetHTTP(c, input)
@@ -242,6 +243,7 @@ func (p *fastPath) serveRequest(
 ) (reusable bool) {
 	defer reqCtx.finish()
 	w := http1.NewResponseWriter(c, &p.draining)
+	w.RespondTo(r)
 	completed := false
 	defer func() {
 		if !completed {

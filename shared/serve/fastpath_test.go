@@ -70,7 +70,8 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 		"CRLF after a POST": {[]string{
 			"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n",
 		}, "us us"},
-		"Connection: close": {[]string{get + host + "Connection: close\r\n\r\n"}, "net/http"},
+		"Connection: close": {[]string{get + host + "Connection: close\r\n\r\n"}, "us"},
+		"HTTP/1.0":          {[]string{"GET / HTTP/1.0\r\n" + host + "\r\n"}, "us"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -225,19 +226,24 @@ func TestFastPathResponsesMatchNetHTTP(t *testing.T) {
 		runServer(t, s, time.Second)
 		responses[i] = map[string]string{}
 		for path := range handlersByPath {
-			responses[i][path] = recordResponses(t, s.Addr().String(), path)
+			for _, ending := range []string{
+				"HTTP/1.1", "HTTP/1.1\r\nConnection: Close", "HTTP/1.0", "HTTP/1.0\r\nConnection: keep-alive",
+			} {
+				requestStart := "GET " + path + " " + ending
+				responses[i][requestStart] = recordResponses(t, s.Addr().String(), requestStart)
+			}
 		}
 	}
-	for path := range handlersByPath {
-		if responses[0][path] != responses[1][path] {
-			t.Errorf("%s gives\n%.600s\nand from net/http\n%.600s", path, responses[0][path], responses[1][path])
+	for request, got := range responses[0] {
+		if got != responses[1][request] {
+			t.Errorf("%q gives\n%.600s\nand from net/http\n%.600s", request, got, responses[1][request])
 		}
 	}
 }
 
-// recordResponses requests path twice on one connection, and returns a deterministic description of the
+// recordResponses sends a request twice on one connection, and returns a deterministic description of the
 // responses.
-func recordResponses(t *testing.T, address, path string) string {
+func recordResponses(t *testing.T, address, requestStart string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
@@ -247,7 +253,7 @@ func recordResponses(t *testing.T, address, path string) string {
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	var text strings.Builder
 	for r := bufio.NewReader(conn); ; {
-		if _, err := io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+		if _, err := io.WriteString(conn, requestStart+"\r\nHost: x\r\n\r\n"); err != nil {
 			return text.String() + "the end"
 		}
 		for status := 0; status < 200; {
@@ -258,8 +264,8 @@ func recordResponses(t *testing.T, address, path string) string {
 			status = resp.StatusCode
 			body, err := io.ReadAll(resp.Body)
 			resp.Header.Del("Date")
-			fmt.Fprintf(&text, "%s %v %d %v %v %v %v %q\n",
-				resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
+			fmt.Fprintf(&text, "%s %s %v %d %v %v %v %v %q\n",
+				resp.Proto, resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
 		}
 		if strings.Count(text.String(), "\n") >= 2 {
 			return text.String()

@@ -44,20 +44,24 @@ func (l *drainingListener) Accept() (net.Conn, error) {
 	return &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &l.lingerer}, nil
 }
 
-// acceptWithRetry accepts a connection. While the process is out of file descriptors, it closes idle
-// connections, sleeps until no request in progress is waiting for a descriptor, and tries again. Once the
-// listener is draining, it returns the error instead.
+// acceptWithRetry accepts a connection. While the process is out of file descriptors, it waits and tries
+// again. Once the listener is draining, it returns the error instead.
 func (l *drainingListener) acceptWithRetry() (*net.TCPConn, error) {
 	for {
 		c, err := l.AcceptTCP()
 		if !isOutOfDescriptors(err) || l.draining.Load() {
 			return c, err
 		}
-		reclaimDescriptors(err)
+		l.awaitDescriptors(err)
+	}
+}
+
+// awaitDescriptors closes idle connections, and sleeps until no request in progress is waiting for a descriptor.
+func (l *drainingListener) awaitDescriptors(cause error) {
+	reclaimDescriptors(cause)
+	time.Sleep(reclaimRetryDelay)
+	for descriptorWaiterCount.Load() > 0 && !l.draining.Load() {
 		time.Sleep(reclaimRetryDelay)
-		for descriptorWaiterCount.Load() > 0 && !l.draining.Load() {
-			time.Sleep(reclaimRetryDelay)
-		}
 	}
 }
 

@@ -161,7 +161,7 @@ func (s *Server) Conns() (open int, evicted uint64) { return s.conns.stats() }
 // Listen opens the listener. It is separate from Run so that a port in use fails the program's startup.
 // Connections wait in the backlog until Run is called.
 func (s *Server) Listen(ctx context.Context, addr string) error {
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
+	l, err := s.options.listenConfig().Listen(ctx, "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}

@@ -119,6 +119,16 @@ func IsPrintable(s string) bool {
 	return true
 }
 
+// isClose reports whether the value of a Connection field is "close".
+func isClose(value string) bool {
+	return len(value) == len("close") && strings.EqualFold(value, "close")
+}
+
+// isKeepAliveOrClose reports whether the value of a Connection field says only whether the connection stays open.
+func isKeepAliveOrClose(value string) bool {
+	return isClose(value) || strings.EqualFold(value, "keep-alive")
+}
+
 // ParseContentLength parses a Content-Length. It returns -1 unless digits is 1 to 15 decimal digits, a form that all
 // parsers agree on.
 func ParseContentLength(digits string) (length int64) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -56,6 +57,10 @@ type RequestParser = Requests
 
 // Requests parses successive requests, reusing its memory. The zero value is ready for use.
 type Requests struct {
+	// AllowClose also treats requests with "Connection: close" and HTTP/1.0 requests as simple. Pass them to
+	// ResponseWriter.RespondTo.
+	AllowClose bool
+
 	request http.Request
 	url     url.URL
 	body    Body
@@ -69,7 +74,7 @@ func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 		return nil, 0
 	}
 	line, fields := cutLine(string(b[:headerEnd])) // copied, because handlers may keep the strings
-	method, target, ok := parseRequestLine(line)
+	method, target, proto, ok := parseRequestLine(line)
 	if !ok {
 		return nil, 0
 	}
@@ -78,16 +83,20 @@ func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 		return nil, 0
 	}
 	header := p.parser.parse(fields, lineCount-1, isSimpleRequestField)
-	host, lengths := header["Host"], header["Content-Length"]
-	if len(host) != 1 || len(lengths) > 1 {
+	host, lengths, connection := header["Host"], header["Content-Length"], header["Connection"]
+	isHTTP10, wantsClose := proto == "HTTP/1.0", slices.ContainsFunc(connection, isClose)
+	if len(host) != 1 || len(lengths) > 1 || (isHTTP10 || wantsClose) && (!p.AllowClose || len(connection) > 1) {
 		return nil, 0
 	}
 	delete(header, "Host")
 	r = &p.request
 	*r = *(&http.Request{
-		Method: method, URL: targetURL, RequestURI: target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Host: host[0], Header: header, Body: http.NoBody,
+		Method: method, URL: targetURL, RequestURI: target, Proto: proto, ProtoMajor: 1, ProtoMinor: 1,
+		Host: host[0], Header: header, Body: http.NoBody, Close: wantsClose || isHTTP10 && len(connection) == 0,
 	}).WithContext(ctx)
+	if isHTTP10 {
+		r.ProtoMinor = 0
+	}
 	size = headerEnd + len("\r\n")
 	if len(lengths) == 0 {
 		return r, size
@@ -105,23 +114,23 @@ func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 }
 
 // parseRequestLine parses a line such as `GET /path HTTP/1.1`.
-func parseRequestLine(line string) (method, target string, ok bool) {
-	line, ok = strings.CutSuffix(line, " HTTP/1.1")
-	if !ok {
-		return "", "", false
+func parseRequestLine(line string) (method, target, proto string, ok bool) {
+	method, line, _ = strings.Cut(line, " ")
+	target, proto, _ = strings.Cut(line, " ")
+	if proto != "HTTP/1.1" && proto != "HTTP/1.0" {
+		return "", "", "", false
 	}
-	method, target, _ = strings.Cut(line, " ")
 	switch method {
 	case http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions:
 	default:
-		return "", "", false // includes HEAD, whose responses are framed differently
+		return "", "", "", false // includes HEAD, whose responses are framed differently
 	}
 	for _, c := range []byte(target) {
 		if c <= ' ' || c > '~' {
-			return "", "", false
+			return "", "", "", false
 		}
 	}
-	return method, target, strings.HasPrefix(target, "/")
+	return method, target, proto, strings.HasPrefix(target, "/")
 }
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
@@ -144,7 +153,7 @@ func (p *Requests) parseTarget(target string) *url.URL {
 func isSimpleRequestField(name, value string) bool {
 	switch name {
 	case "Connection":
-		return strings.EqualFold(value, "keep-alive")
+		return isKeepAliveOrClose(value)
 	case "Content-Length":
 		return ParseContentLength(value) >= 0
 	case "Host":

@@ -72,9 +72,13 @@ func FuzzReadRequest(f *testing.F) {
 // it differently.
 func compareRequestWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	t.Helper()
-	ours, size := ReadRequest(t.Context(), bytes.Clone(input))
+	ours, size := (&RequestParser{AllowClose: true}).Read(t.Context(), bytes.Clone(input))
 	if ours == nil {
 		return false
+	}
+	withoutClose, _ := ReadRequest(t.Context(), input)
+	if (withoutClose != nil) != (!ours.Close && ours.ProtoMinor == 1) {
+		t.Fatalf("%q without AllowClose is %+v", input, withoutClose)
 	}
 	source := bytes.NewReader(input)
 	r := bufio.NewReader(source)
@@ -101,5 +105,5 @@ func compareRequestWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	if strings.ContainsAny(ours.Host, " /\\@,") {
 		t.Fatalf("the host %q", ours.Host)
 	}
-	return true
+	return withoutClose != nil
 }

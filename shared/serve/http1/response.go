@@ -3,6 +3,7 @@ package http1
 import (
 	"bufio"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -35,59 +36,99 @@ type Responses struct {
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b.
 func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
+	resp, headerSize := r.ReadHeader(b)
+	if resp == nil || resp.Close || resp.ContentLength < 0 || !statusAllowsBody(resp.StatusCode) {
+		return nil, 0
+	}
+	size = headerSize + int(resp.ContentLength)
+	if resp.ContentLength > int64(len(b)-headerSize) {
+		return nil, size
+	}
+	if resp.ContentLength > 0 {
+		resp.Body = r.body.resetTo(b[headerSize:size:size])
+	}
+	return resp, size
+}
+
+// ReadHeader parses the response header at the start of b exactly as http.ReadResponse would, and returns it with
+// its size in bytes. Besides the headers of simple responses, it accepts chunked encoding without declared
+// trailers (ContentLength is then -1), "Connection: close", and the statuses 204 and 304.
+//
+// Body is http.NoBody if the response has none, and otherwise nil. If resp is nil, a size of zero means that the
+// header is incomplete, and any other size means that http.ReadResponse must parse it.
+func (r *Responses) ReadHeader(b []byte) (resp *http.Response, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0
 	}
+	size = headerEnd + len("\r\n")
 	line, fields := cutLine(string(b[:headerEnd])) // copied, because the header fields outlive the buffer
 	status := parseStatusLine(line)
 	if status == 0 {
-		return nil, 0
-	}
-	header := r.parser.parse(fields, lineCount-1, isSimpleResponseField)
-	lengths := header["Content-Length"]
-	if len(lengths) != 1 {
-		return nil, 0
-	}
-	length, bodyStart := ParseContentLength(lengths[0]), headerEnd+len("\r\n")
-	size = bodyStart + int(length)
-	if length > int64(len(b)-bodyStart) {
 		return nil, size
 	}
-	r.response = http.Response{
+	header := r.parser.parse(fields, lineCount-1, isSimpleResponseField)
+	// net/http derives a missing Cache-Control from Pragma.
+	if header == nil || header["Pragma"] != nil && header["Cache-Control"] == nil {
+		return nil, size
+	}
+	resp = &r.response
+	*resp = http.Response{
 		Status: line[len(statusLinePrefix):], StatusCode: status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Header: header, ContentLength: length, Body: http.NoBody,
+		Header: header, Close: slices.ContainsFunc(header["Connection"], isClose),
 	}
-	if length > 0 {
-		r.response.Body = r.body.resetTo(b[bodyStart:size:size])
+	switch lengths, codings := header["Content-Length"], header["Transfer-Encoding"]; {
+	case len(lengths)+len(codings) > 1:
+		return nil, size
+	case !statusAllowsBody(status) && codings == nil:
+	case lengths != nil:
+		resp.ContentLength = ParseContentLength(lengths[0])
+	case statusAllowsBody(status) && codings != nil:
+		resp.ContentLength, resp.TransferEncoding = -1, codings
+		delete(header, "Transfer-Encoding")
+	default:
+		return nil, size
 	}
-	return &r.response, size
+	if resp.Close {
+		delete(header, "Connection")
+	}
+	if resp.ContentLength == 0 {
+		resp.Body = http.NoBody
+	}
+	return resp, size
+}
+
+// statusAllowsBody reports whether a response with this final status may have a body.
+func statusAllowsBody(status int) bool {
+	return status != http.StatusNoContent && status != http.StatusNotModified
 }
 
 const statusLinePrefix = "HTTP/1.1 "
 
 // parseStatusLine returns the status of a line such as `HTTP/1.1 200 OK`. It returns 0 if the line is
-// malformed, or the status is informational or never has a body.
+// malformed, or the status is informational.
 func parseStatusLine(line string) (status int) {
 	digits, ok := strings.CutPrefix(line, statusLinePrefix)
 	if !ok || len(digits) < 4 || digits[3] != ' ' || !IsPrintable(line) {
 		return 0
 	}
 	status = int(ParseContentLength(digits[:3]))
-	if status < http.StatusOK || status > 599 || status == http.StatusNoContent || status == http.StatusNotModified {
+	if status < http.StatusOK || status > 599 {
 		return 0
 	}
 	return status
 }
 
-// isSimpleResponseField reports whether a simple response may have this header field.
+// isSimpleResponseField reports whether ReadHeader accepts this header field.
 func isSimpleResponseField(name, value string) bool {
 	switch name {
 	case "Content-Length":
 		return ParseContentLength(value) >= 0
 	case "Connection":
-		return strings.EqualFold(value, "keep-alive") // nginx and Node send this in every response
-	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // net/http derives Cache-Control from Pragma
+		return isKeepAliveOrClose(value)
+	case "Transfer-Encoding":
+		return value == "chunked"
+	case "Trailer", "Upgrade":
 		return false
 	}
 	return true

@@ -93,7 +93,32 @@ func FuzzReadResponse(f *testing.F) {
 	for value := range isSimpleByConnectionValue {
 		f.Add(responseWithConnectionField(value))
 	}
-	f.Fuzz(func(t *testing.T, raw []byte) { compareResponseWithNetHTTP(t, raw) })
+	f.Add([]byte("HTTP/1.1 204 No Content\r\nPragma: no-cache\r\nCache-Control: no-store\r\n\r\n"))
+	f.Add([]byte("HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		compareResponseWithNetHTTP(t, raw)
+		compareResponseHeaderWithNetHTTP(t, raw)
+	})
+}
+
+// compareResponseHeaderWithNetHTTP fails the test if ReadHeader accepts input and net/http parses it differently.
+func compareResponseHeaderWithNetHTTP(t *testing.T, input []byte) {
+	t.Helper()
+	ours, size := new(ResponseParser).ReadHeader(input)
+	if ours == nil {
+		return
+	}
+	r := bufio.NewReader(bytes.NewReader(input[:size]))
+	theirs, err := http.ReadResponse(r, nil)
+	if err != nil || r.Buffered() > 0 {
+		t.Fatalf("net/http leaves %d bytes of the header of %q, and returns %v", r.Buffered(), input, err)
+	}
+	if theirs.Body != http.NoBody {
+		theirs.Body = nil
+	}
+	if !reflect.DeepEqual(ours, theirs) {
+		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", input, ours, theirs)
+	}
 }
 
 // compareResponseWithNetHTTP reports whether ReadResponse accepts input, and fails the test if net/http

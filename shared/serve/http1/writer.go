@@ -42,6 +42,8 @@ type Answer struct {
 	hasDate            bool
 	chunked            bool
 	closeAfterResponse bool
+	isHTTP10           bool // the request's version, which has no chunked encoding and closes by default
+	hasConnection      bool // a Connection field of the handler was written
 	hasTrailers        bool
 	trailerNames       []string // names declared in the Trailer field
 
@@ -68,6 +70,12 @@ func (w *Answer) Reset() {
 	*w = ResponseWriter{conn: w.conn, shuttingDown: w.shuttingDown, header: header, contentLength: -1}
 }
 
+// RespondTo adapts the response to the HTTP version and the Connection field of r. Call it before WriteHeader if r
+// comes from a parser with AllowClose.
+func (w *Answer) RespondTo(r *http.Request) {
+	w.isHTTP10, w.closeAfterResponse = r.ProtoMinor == 0, r.Close
+}
+
 // Header implements http.ResponseWriter.
 func (w *Answer) Header() http.Header { return w.header }
 
@@ -80,7 +88,11 @@ func (w *Answer) WriteHeader(status int) {
 		w.pooledBuffer = writeBuffers.Get().(*[]byte)
 		w.pendingOutput = (*w.pooledBuffer)[:0]
 	}
+	lineStart := len(w.pendingOutput)
 	w.pendingOutput = appendStatusLine(w.pendingOutput, status)
+	if w.isHTTP10 {
+		copy(w.pendingOutput[lineStart:], "HTTP/1.0")
+	}
 	if status < http.StatusOK { // informational: the final status follows
 		for name, values := range w.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
@@ -103,10 +115,12 @@ func (w *Answer) WriteHeader(status int) {
 		case "Transfer-Encoding":
 			continue
 		case "Connection":
-			if len(values) > 0 && values[0] == "close" {
-				w.closeAfterResponse = true
+			handlerCloses := len(values) > 0 && values[0] == "close"
+			w.closeAfterResponse = w.closeAfterResponse || handlerCloses
+			if w.closeAfterResponse && (!w.isHTTP10 || !handlerCloses) {
 				continue
 			}
+			w.hasConnection = true
 		case "Date":
 			w.hasDate = len(values) > 0
 		case "Content-Type":
@@ -155,9 +169,7 @@ func (w *Answer) declareTrailers(trailerFieldValues []string) {
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (w *Answer) allowsBody() bool {
-	return w.status != http.StatusNoContent && w.status != http.StatusNotModified
-}
+func (w *Answer) allowsBody() bool { return statusAllowsBody(w.status) }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
@@ -206,13 +218,18 @@ func (w *Answer) finishHeader(p []byte, isWholeBody bool) {
 		w.contentLength = int64(len(p))
 		w.pendingOutput = append(strconv.AppendInt(append(w.pendingOutput, "Content-Length: "...), w.contentLength, 10),
 			"\r\n"...)
+	case w.isHTTP10:
+		w.closeAfterResponse = true // the end of the connection is the end of the body
 	default:
 		w.chunked = true
 		w.pendingOutput = append(w.pendingOutput, "Transfer-Encoding: chunked\r\n"...)
 	}
 	w.closeAfterResponse = w.closeAfterResponse || w.shuttingDown.Load()
-	if w.closeAfterResponse {
+	switch {
+	case w.closeAfterResponse && !w.isHTTP10:
 		w.pendingOutput = append(w.pendingOutput, "Connection: close\r\n"...)
+	case !w.closeAfterResponse && w.isHTTP10 && !w.hasConnection:
+		w.pendingOutput = append(w.pendingOutput, "Connection: keep-alive\r\n"...)
 	}
 	w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 }

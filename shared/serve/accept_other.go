@@ -1,0 +1,16 @@
+//go:build !linux
+
+package serve
+
+import (
+	"errors"
+	"net"
+	"syscall"
+)
+
+// canDetachListener is false outside Linux, so the stubs below are never called.
+const canDetachListener = false
+
+func setInheritedOptions(_, _ string, _ syscall.RawConn) error { return errors.ErrUnsupported }
+
+func acceptSocket(int) (int, *net.TCPAddr, error) { return -1, nil, errors.ErrUnsupported }
