@@ -17,23 +17,28 @@ func binDirsByContender() map[string]string {
 	return map[string]string{slimFaasContender: "", baseContender: *baseBinDir}
 }
 
-// compareEdges compares the edges of the two builds on events and on small calls to a running function.
-func compareEdges(t *testing.T) {
+// compareEdges compares the edges of the two builds on those of the cases that -row selects.
+func compareEdges(t *testing.T, cases []edgeCase, settings ...string) {
 	t.Helper()
+	cases = slices.DeleteFunc(cases, func(c edgeCase) bool { return !isSelected(*onlyCase, c.name) })
 	b := edgeBench{
 		order: []string{slimFaasContender, baseContender}, startFuncs: map[string]func(*testing.T, string) *proxyTarget{},
 	}
 	for contender, dir := range binDirsByContender() {
-		b.startFuncs[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
+		b.startFuncs[contender] = func(t *testing.T, backend string) *proxyTarget {
+			return startEdge(t, dir, backend, 1, settings...)
+		}
 	}
-	if !b.runCases(t, edgeCases[0], edgeCases[1], eventCase) {
+	if len(cases) == 0 || !b.runCases(t, cases...) {
 		return
 	}
-	ours, base := b.results[slimFaasContender], b.results[baseContender]
-	reportAgainstBase("edge_small_32", figures.LargerIsBetter, ours["small_32"], base["small_32"], rateOf)
-	reportAgainstBase("edge_small_32_p50_us", figures.SmallerIsBetter, ours["small_32"], base["small_32"], p50Micros)
-	reportAgainstBase("edge_small_1", figures.LargerIsBetter, ours["small_1"], base["small_1"], rateOf)
-	reportAgainstBase("edge_event_32", figures.LargerIsBetter, ours["event_32"], base["event_32"], rateOf)
+	for _, c := range cases {
+		ours, base := b.results[slimFaasContender][c.name], b.results[baseContender][c.name]
+		reportAgainstBase("edge_"+c.name, figures.LargerIsBetter, ours, base, rateOf)
+		if c.name == "small_32" {
+			reportAgainstBase("edge_small_32_p50_us", figures.SmallerIsBetter, ours, base, p50Micros)
+		}
+	}
 }
 
 // compareQueues compares the rates at which the queues of the two builds accept and deliver calls. Both

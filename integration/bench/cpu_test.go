@@ -6,12 +6,19 @@ import (
 	"os"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/testkit"
+	"golang.org/x/sys/unix"
 )
 
-// totalCPUTime returns the CPU time that the processes have used so far, ignoring those that have exited.
-func totalCPUTime(pids []int) time.Duration {
-	used, _ := testkit.CPUTime(pids...) // the sum leaves out processes that have exited
+// totalCPUTime returns the CPU time that the processes have used so far, ignoring those that have exited. It reads
+// their CPU clocks, because /proc counts in steps of 10 ms, which is too coarse for short intervals.
+func totalCPUTime(pids []int) (used time.Duration) {
+	for _, pid := range pids {
+		clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+		var now unix.Timespec
+		if unix.ClockGettime(clock, &now) == nil {
+			used += time.Duration(now.Nano())
+		}
+	}
 	return used
 }
 

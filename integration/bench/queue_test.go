@@ -15,8 +15,8 @@ var (
 	rounds     = flag.Int("rounds", 5, "alternating rounds")
 	profileDir = flag.String("profiles", "",
 		"absolute `directory` for profiles of the queue nodes in each measured interval")
-	onlyContender = flag.String("only", "", "measure one `contender` only, for work on it")
-	onlyCase      = flag.String("row", "", "measure one `way/callers` only, as client/512, for work on it")
+	onlyContender = flag.String("only", "", "measure only this `contender`; the edge benchmarks take a list")
+	onlyCase      = flag.String("row", "", "measure only this `case`, as client/512; for the edge, a list, as tls,h2")
 	baseBinDir    = flag.String("against", "",
 		"compare with the programs of another commit in this `directory`, and with nothing else")
 	manyFunctionsCount = flag.Int("functions", 10000, "in the table of the edge that has many")
@@ -29,7 +29,11 @@ const warmUp = 500 * time.Millisecond
 var programDir string
 
 func TestMain(median *testing.M) {
+	flag.StringVar(&programDir, "programs", "", "`directory` with this package's commands, if they are already built")
 	flag.Parse()
+	if programDir != "" {
+		os.Exit(median.Run())
+	}
 	dir, err := os.MkdirTemp("", "slimfaas-bench-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "making a directory for the programs:", err)

@@ -12,9 +12,9 @@ bench-queue: build $(BASE_BIN) ## benchmark the queue against JetStream or BASE=
 bench-backlog: build $(BASE_BIN) ## benchmark a backlog of WAITING=1000000 calls, and fairness; BASE=REF compares only memory
 	@$(bench_test) -timeout 60m -run '^TestBench($(if $(BASE),Memory,Fairness|Backlog))' \
 	  -args -length $${LENGTH:-5s} $(if $(WAITING),-waiting $(WAITING)) $(AGAINST) | $(figures)
-bench-edge: build $(BASE_BIN) ## benchmark the edge against other proxies or BASE=REF; LENGTH=3s, ROUNDS=5, RUN=regexp
+bench-edge: build $(BASE_BIN) ## benchmark the edge against other proxies or BASE=REF; LENGTH=3s, ROUNDS=5, RUN=regexp, ROWS=a,b, PROXIES=a,b
 	@$(bench_test) -timeout 60m -run '$(or $(RUN),^TestBenchEdge)' \
-	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
+	  -args -rounds $(ROUNDS) -length $(LENGTH) -row '$(ROWS)' -only '$(PROXIES)' $(AGAINST) | $(figures)
 	@$(if $(BASE),,go test -tags bench -count=1 -run '$(or $(RUN),^TestBench)' -v \
 	  ./edge/internal/proxy/eventloop | $(figures))
 bench-scale: build ## benchmark autoscaling against Knative's algorithm, and measure its cost

@@ -36,43 +36,44 @@ var variedCases = []struct {
 }{
 	{edgeCase{"paths_32", 32, func(c *rawHTTPConn, path string) error {
 		n := strconv.FormatUint(requestNumber.Add(1), 10)
-		c.extraHeaders = "X-Request-Id: 5f9f1c3e-5f2b-4a7e-" + n + "\r\n"
 		return c.roundTrip("GET", path+"items/"+n+"?page="+n[len(n)-1:], nil, 200)
 	}}, 0.9},
 	{edgeCase{"key_32", 32, func(c *rawHTTPConn, path string) error {
-		c.extraHeaders = "Authorization: Bearer " + benchAPIKey + "\r\n"
+		c.extraHeaders += "Authorization: Bearer " + benchAPIKey + "\r\n"
 		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.9},
 	{edgeCase{"post_1KiB_32", 32, func(c *rawHTTPConn, path string) error {
 		return c.roundTrip("POST", path+"small", payloadFor(0), 200)
 	}}, 0.9},
 	{edgeCase{"proxied_32", 32, func(c *rawHTTPConn, path string) error {
-		c.extraHeaders = proxiedHeaders[requestNumber.Add(1)%uint64(len(proxiedHeaders))]
+		c.extraHeaders += proxiedHeaders[requestNumber.Add(1)%uint64(len(proxiedHeaders))]
 		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.8},
 }
 
 // TestBenchEdgeVariedCalls compares an edge that checks API keys and trusts a proxy with nginx and HAProxy.
 func TestBenchEdgeVariedCalls(t *testing.T) {
-	if *baseBinDir != "" {
-		return
-	}
 	keysFile := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keysFile, []byte("bench "+benchAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, startFuncs: map[string]func(
-		*testing.T, string,
-	) *proxyTarget{
-		nginx: startNginx, haproxy: startHAProxy,
-		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
-			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1")
-		},
-	}}
+	settings := []string{"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1"}
 	var cases []edgeCase
 	for _, callCase := range variedCases {
 		cases = append(cases, callCase.edgeCase)
 	}
+	if *baseBinDir != "" {
+		compareEdges(t, cases, settings...)
+		return
+	}
+	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, startFuncs: map[string]func(
+		*testing.T, string,
+	) *proxyTarget{
+		nginx: withoutTLS(startNginx), haproxy: withoutTLS(startHAProxy),
+		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
+			return startEdge(t, "", backend, 1, settings...)
+		},
+	}}
 	if !b.runCases(t, cases...) || len(b.results[nginx]) == 0 {
 		return
 	}
