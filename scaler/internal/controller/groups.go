@@ -29,6 +29,7 @@ func (t *leaderTerm) planTurns(
 			Function: inputs[i], Namespace: f.Namespace, HasProcess: f.HasProcess(),
 			ScaleInFlight: st.scaleRequestInFlight || st.scaleOutcomeUnknown, Restarting: st.restart != nil,
 			FailsToStart: failsToStart(f), MustNotStop: f.NoScaleDownReason != "",
+			IsBusyAfterDrain: st.isBusyAfterDrain(now),
 		})
 	}
 	limits := decide.GroupLimits{

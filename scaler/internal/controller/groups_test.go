@@ -90,6 +90,66 @@ func TestHolderYieldsOnlyAfterItsIdleCheck(t *testing.T) {
 	})
 }
 
+// runWithBusyHolder runs body when the member a has a call and is busy, and a call has just begun to wait for b.
+func runWithBusyHolder(t *testing.T, body func(*fixture, *scriptedChecker)) {
+	t.Helper()
+	runWithChecker(t, func(fx *fixture) {
+		group := map[string]string{"SlimFaas/ExclusiveGroup": "gpu0", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "1h"}
+		fx.addCheckedFunction("a", 1, group)
+		fx.addCheckedFunction("b", 0, group)
+	}, func(fx *fixture, checker *scriptedChecker) {
+		checker.set(decide.IdleBusy, "a-0")
+		fx.edges[0].addCalls("a", "a-0", 1)
+		fx.edges[0].addWaitingCalls("b", 1)
+		body(fx, checker)
+	})
+}
+
+func TestHolderThatIsBusyOnlyWithCallsYields(t *testing.T) {
+	runWithBusyHolder(t, func(fx *fixture, checker *scriptedChecker) {
+		fx.expectRecordStays("a", "1 READY", 19*time.Second)
+		fx.waitUntil("a drains", 2*time.Second, func() bool { return fx.recordSummary("a") == "0 DRAINING" })
+		fx.edges[0].addWaitingCalls("a", 1)
+		fx.expectRecordStays("a", "0 DRAINING", 20*time.Second)
+		checker.set(decide.IdlePassed, "a-0")
+		fx.edges[0].addCalls("a", "a-0", -1)
+		fx.waitUntil("b is ready", time.Second, fx.isReady("b"))
+	})
+}
+
+func TestHolderWithWorkOfItsOwnServesAgainAfterADrain(t *testing.T) {
+	runWithBusyHolder(t, func(fx *fixture, _ *scriptedChecker) {
+		isDraining := func() bool { return fx.recordSummary("a") == "0 DRAINING" }
+		fx.waitUntil("a drains", 21*time.Second, isDraining)
+		fx.waitUntil("a serves after the drain timeout", 31*time.Second, fx.isReady("a"))
+		fx.expectRecordStays("a", "1 READY", 19*time.Second)
+		fx.waitUntil("a drains again", 2*time.Second, isDraining)
+		fx.edges[0].addCalls("a", "a-0", -1)
+		fx.waitUntil("a serves as soon as its calls have ended", time.Second, fx.isReady("a"))
+		fx.expectRecordStays("a", "1 READY", 5*time.Minute)
+		if requests := fx.orchestrator.RequestLog(); fx.isRequested("b")() || slices.Contains(requests, "scale a 0 [a-0]") {
+			t.Errorf("requests: %q", requests)
+		}
+	})
+}
+
+func TestMemberWithExternalAutoscalerIsInvalid(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) {
+			w.ExternalAutoscaler, w.AutoscalerMinReplicas = "HorizontalPodAutoscaler a", 1
+		})
+		fx.sleep(time.Second)
+		const want = "HorizontalPodAutoscaler a scales it; remove that autoscaler"
+		if problems := fx.explain("a").Problems; len(problems) != 1 || !strings.Contains(problems[0], want) {
+			t.Errorf("problems: %q", problems)
+		}
+		fx.edges[0].addWaitingCalls("a", 1)
+		fx.waker.WakeNow([]string{"a"})
+		fx.assertNever("a starts", time.Minute, fx.isRequested("a"))
+		fx.call("b")
+	})
+}
+
 func TestNextMemberWaitsUntilHolderHasEnded(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) {

@@ -124,6 +124,15 @@ func (st *functionState) idlePassedAt(now time.Time, id drain.Victim) time.Time 
 	return time.Time{}
 }
 
+// isBusyAfterDrain reports whether a victim is kept by a check that began after the drain had stopped waiting for
+// its calls.
+func (st *functionState) isBusyAfterDrain(now time.Time) bool {
+	return st.drain != nil && slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
+		drainedAt, isDrained := st.drain.IdleSince[c.id]
+		return isDrained && !c.startedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
+	})
+}
+
 // startIdleChecks starts the checks that are due, and returns when the next one is, or the zero time. A drained
 // replica is checked again at once, because its last request may have started new work.
 func (t *leaderTerm) startIdleChecks(

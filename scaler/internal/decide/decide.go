@@ -49,6 +49,9 @@ type Decision struct {
 	Scaling *scale.Decision
 	// HeldByIdleCheck is true if replicas that would be stopped are kept until they pass their idle check.
 	HeldByIdleCheck bool
+	// DrainsBusyReplicas is true if replicas are drained even if their idle check reports work, as the autoscaler's
+	// always are. They still stop only after passing it.
+	DrainsBusyReplicas bool
 }
 
 // Decide returns how many replicas f should have. f must be one of the functions passed to NewEvaluator.

@@ -27,6 +27,9 @@ type Member struct {
 	FailsToStart bool
 	// MustNotStop is true if its replica count must never be lowered.
 	MustNotStop bool
+	// IsBusyAfterDrain is true if its replica is draining, and did not pass an idle check that began after its calls
+	// had ended or the drain had timed out.
+	IsBusyAfterDrain bool
 }
 
 // isWanted reports whether the member has been asked to run, or may have been.
@@ -69,6 +72,10 @@ type turn struct {
 	holder     string    // empty if the group is free
 	readyAt    time.Time // when the holder was first seen ready, or zero
 	isYielding bool      // the holder has been told to stop
+	// drainsWhileBusy is true while the yielding holder gets no new calls although its idle check has not passed.
+	// resumedAt is when a drain last showed that it has work of its own.
+	drainsWhileBusy bool
+	resumedAt       time.Time
 }
 
 // Plan advances all groups to the evaluator's time. It returns a Turn for each member and for each function that
@@ -129,6 +136,9 @@ func (p *groupPass) plan(turns map[string]Turn) {
 	} else {
 		waiters = slices.DeleteFunc(waiters, func(m *Member) bool { return m == holder })
 		reevaluateAt = p.updateYield(holder, waiters)
+		if p.turn.isYielding {
+			reevaluateAt = p.updateBusyDrain(holder, waiters)
+		}
 		mayStart = holder.Restarting && !p.turn.isYielding && !p.limits.NoStart &&
 			!slices.ContainsFunc(p.members, func(m *Member) bool { return m.HasProcess || m != holder && m.isWanted() })
 	}
@@ -145,7 +155,7 @@ func (p *groupPass) plan(turns map[string]Turn) {
 				t.yieldsTo = holder.Name
 			}
 		case p.turn.isYielding:
-			t.yieldsTo = waiters[0].Name
+			t.yieldsTo, t.drainsWhileBusy = waiters[0].Name, p.turn.drainsWhileBusy
 			t.HasUnfinishedWork = p.hasUnfinishedWork(m)
 		default:
 			t.MayStart = mayStart
@@ -254,7 +264,7 @@ func (p *groupPass) grant(waiters []*Member) (holder *Member, retryAt time.Time)
 // updateYield decides whether the holder must stop for the waiters, and returns when time alone may change that.
 func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
 	if len(waiters) == 0 || !holder.canStop() {
-		p.turn.isYielding = false
+		p.turn.isYielding, p.turn.drainsWhileBusy = false, false
 		return time.Time{}
 	}
 	hasBusyDependent := slices.ContainsFunc(p.dependents[holder.Name], func(f *Function) bool { return f.HeldByIdleCheck })
@@ -278,6 +288,29 @@ func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt
 		return holder.UnreadySince.Add(holder.effectiveStartTimeout())
 	}
 	p.turn.isYielding = !now.Before(reevaluateAt)
+	return reevaluateAt
+}
+
+// updateBusyDrain decides whether a yielding holder is drained before its idle check passes, and returns when time
+// alone may change that. Calls alone can make a check report busy, so a holder that got calls during a maximum wait
+// is drained and asked again. If it is still busy, it serves for another maximum wait.
+func (p *groupPass) updateBusyDrain(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
+	if holder.Spec.IdleCheck == nil {
+		return time.Time{}
+	}
+	if holder.IsBusyAfterDrain {
+		p.turn.drainsWhileBusy, p.turn.resumedAt = false, p.ev.now
+	}
+	for _, m := range waiters {
+		since := latestTime(p.waitingSince[m.Name], p.turn.resumedAt)
+		deadline := since.Add(m.Spec.Group.MaxWait)
+		hadCalls := func(f *Function) bool { return f.LastObservedActivityAt.After(since) }
+		if p.ev.now.Before(deadline) {
+			reevaluateAt = earliest(reevaluateAt, deadline)
+		} else if slices.ContainsFunc(p.usersOf(holder), hadCalls) {
+			p.turn.drainsWhileBusy = true
+		}
+	}
 	return reevaluateAt
 }
 

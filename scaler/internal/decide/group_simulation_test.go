@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,6 +26,9 @@ type simulatedMember struct {
 	startSteps, stopSteps int
 	callChance            float64
 	crashes               bool // it never becomes ready
+	isBusyWithCalls       bool // its idle check also reports calls in progress, other than streams
+	isBusyAfterDrain      bool
+	hadOwnWork            bool // its idle check has reported work of its own since it was told to stop
 	hasProcess            bool
 	readyIn, endsIn       int
 	drainedFor            int   // 0 unless it is draining
@@ -52,10 +56,11 @@ func newGroupSimulation(seed uint64) *groupSimulation {
 		spec.Group = &function.Group{
 			Name: "gpu", MinStay: time.Duration(minStay) * time.Second, MaxWait: time.Duration(maxWait) * time.Second,
 		}
+		spec.IdleCheck = &function.IdleCheck{}
 		m := &simulatedMember{
 			Function:   decide.Function{Name: fmt.Sprint("m", i), Spec: &spec},
 			startSteps: 1 + s.IntN(6), stopSteps: 1 + s.IntN(3), crashes: s.IntN(20) == 0,
-			callChance: []float64{0.02, 0.2, 1}[s.IntN(3)],
+			callChance: []float64{0.02, 0.2, 1}[s.IntN(3)], isBusyWithCalls: s.IntN(2) == 0,
 		}
 		s.members = append(s.members, m)
 		longestTurn = max(longestTurn, m.startSteps+minStay+simulatedDrainTimeout+m.stopSteps+simulatedPassDelays)
@@ -83,8 +88,10 @@ func (s *groupSimulation) step(hasArrivals bool) error {
 		}
 		m.advance(s.now, s.Rand)
 		functions = append(functions, &m.Function)
-		members = append(members, decide.Member{Function: &m.Function, HasProcess: m.hasProcess, FailsToStart: m.crashes})
-		isKeptByIdleCheck = isKeptByIdleCheck || m.HeldByIdleCheck
+		members = append(members, decide.Member{
+			Function: &m.Function, HasProcess: m.hasProcess, FailsToStart: m.crashes, IsBusyAfterDrain: m.isBusyAfterDrain,
+		})
+		isKeptByIdleCheck = isKeptByIdleCheck || m.hadOwnWork
 	}
 	evaluator := decide.NewEvaluator(s.now, functions)
 	turns := s.groups.Plan(evaluator, members, decide.GroupLimits{})
@@ -113,7 +120,10 @@ func (s *groupSimulation) step(hasArrivals bool) error {
 // act carries out a decision, as the controller and the orchestrator would.
 func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	mustStop := d.Replicas < m.RequestedReplicas
-	m.HeldByIdleCheck = mustStop && m.busyFor > 0
+	hasShortCalls := slices.ContainsFunc(m.running, func(steps int) bool { return steps < simulatedDrainTimeout })
+	isBusy := m.busyFor > 0 || m.isBusyWithCalls && hasShortCalls
+	m.HeldByIdleCheck = mustStop && isBusy && !d.DrainsBusyReplicas
+	m.hadOwnWork, m.isBusyAfterDrain = mustStop && (m.hadOwnWork || m.busyFor > 0), false
 	switch {
 	case d.Replicas > m.RequestedReplicas:
 		for _, other := range s.members {
@@ -128,6 +138,8 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 		m.drainedFor = 0
 	case len(m.running) > 0 && m.drainedFor < simulatedDrainTimeout:
 		m.drainedFor++
+	case isBusy:
+		m.isBusyAfterDrain = true
 	default:
 		m.RequestedReplicas, m.ReadyReplicas, m.drainedFor, m.running, m.endsIn = 0, 0, 0, nil, m.stopSteps
 	}
@@ -161,7 +173,7 @@ func (m *simulatedMember) advance(now time.Time, random *rand.Rand) {
 	}
 	m.OpenCalls = decide.OpenCalls{InFlight: len(m.running), WaitingForReplica: len(m.waited)}
 	if m.OpenCalls.Any() {
-		m.LastKnownActivityAt = now
+		m.LastKnownActivityAt, m.LastObservedActivityAt = now, now
 	}
 }
 

@@ -74,7 +74,7 @@ func (ev *Evaluator) NeedsIdleCheck(f *Function, d Decision) bool {
 // reason alone, so it is drained first, and the drain waits for it to become idle.
 func (ev *Evaluator) ApplyIdleCheck(f *Function, d Decision) Decision {
 	if ev.NeedsIdleCheck(f, d) {
-		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale)
+		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale || d.DrainsBusyReplicas)
 		if keep > d.Replicas {
 			d.Replicas, d.HeldByIdleCheck = keep, true
 			describeIdleHold(&d, f.Spec.IdleCheck, cause)

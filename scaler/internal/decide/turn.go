@@ -20,6 +20,7 @@ type Turn struct {
 
 	group            string // empty if the function is not a member itself
 	yieldsTo         string // the member for which it must stop
+	drainsWhileBusy  bool
 	holderCannotStop bool
 	awaitedMembers   []string // dependencies that are yielding or not ready
 	reevaluateAt     time.Time
@@ -54,7 +55,7 @@ func (t Turn) Apply(f *Function, d *Decision) {
 		d.Replicas, d.Kind, d.Reason = 1, ScaleUp, "it is its turn in "+group
 	case t.yieldsTo != "":
 		d.Replicas, d.Kind, d.Reason = 0, IdleScaleDown, "it is handing over "+group+" to "+t.yieldsTo
-		d.WhatWouldChangeIt = "starts again on its next turn"
+		d.WhatWouldChangeIt, d.DrainsBusyReplicas = "starts again on its next turn", t.drainsWhileBusy
 	case f.RequestedReplicas == 0 && d.Replicas > 0 && !t.MayStart:
 		d.Replicas, d.Kind = 0, NoChange
 		d.Reason, d.WhatWouldChangeIt = "it is waiting for "+group+" to become free", "starts when its turn comes"
