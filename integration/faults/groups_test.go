@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -179,6 +180,36 @@ func TestConcurrentCallsForTwoMembersAreServedTogether(t *testing.T) {
 		return nil
 	})
 	callMember(t, c, 0, "speech", "")
+}
+
+func TestJobThatNeedsTwoMembersIsReported(t *testing.T) {
+	harness.LimitedParallel(t)
+	c, records := startGroup(t, cluster.Options{Queues: 1, Extra: `jobs:
+  dub:
+    command: [echo, done]
+    annotations: {SlimFaas/Job: "true", SlimFaas/DependsOn: "llm,speech"}
+`}, "llm", "speech")
+	c.Eventually(time.Minute, "a run is accepted", func() error {
+		status, body, err := c.Do(0, http.MethodPost, "/job/dub", harness.JSONHeader, []byte(`{}`))
+		return harness.CheckStatus(status, http.StatusAccepted, body, err)
+	})
+	c.Eventually(time.Minute, "explain says why the run waits", func() error {
+		var explanation struct {
+			Reason   string
+			Problems []string
+		}
+		_, body, err := c.Get(0, "/explain/job/dub")
+		const want = "llm and speech would have to run at the same time"
+		if json.Unmarshal(body, &explanation) != nil || !strings.Contains(explanation.Reason, want) ||
+			!strings.Contains(strings.Join(explanation.Problems, "\n"), want) {
+			return fmt.Errorf("%s %w", body, err)
+		}
+		return nil
+	})
+	callMember(t, c, 0, "speech", "") // a wake for the run would have started llm first
+	if starts := eventTimes(t, records, "locked", "llm"); len(starts) > 0 {
+		t.Errorf("llm was started at %v", starts)
+	}
 }
 
 // BenchmarkGroupSwitch reports how much longer a call that causes a switch takes than the old member's stop plus the

@@ -186,6 +186,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		ResolveDependencies: func(namespace string, dependsOn []string) []string {
 			return a.workloads.Snapshot().ResolveDependencies(namespace, dependsOn)
 		},
+		CheckDependencies: func(functions []string) error { return a.workloads.Snapshot().CheckDependencies(functions) },
 	}
 	if runner == nil {
 		jobOptions.UnavailableReason = "jobs cannot run in this installation: " +

@@ -52,6 +52,8 @@ type Options struct {
 	IsFunctionReady func(function string) bool
 	// ResolveDependencies returns the functions that a DependsOn list written in namespace refers to.
 	ResolveDependencies func(namespace string, dependsOn []string) []string
+	// CheckDependencies returns an error if the functions can never be ready at the same time.
+	CheckDependencies func(functions []string) error
 	// Wake wakes functions. It is called repeatedly for as long as they are needed.
 	Wake func(functions []string)
 	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
@@ -200,6 +202,9 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 			t.runSpecs[decoded.ID] = decoded.Spec
 		}
 		decoded.Spec.DependsOn = t.ResolveDependencies(jobs[decoded.Job].Namespace, decoded.Spec.DependsOn)
+		if !decoded.HasBegun && len(decoded.Spec.DependsOn) > 0 {
+			decoded.DependencyErr = t.CheckDependencies(decoded.Spec.DependsOn)
+		}
 		input.Runs = append(input.Runs, decoded)
 		records[decoded.Name] = run
 	}

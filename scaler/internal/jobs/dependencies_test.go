@@ -32,6 +32,7 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 		Log:                 slog.New(slog.DiscardHandler),
 		ResolveDependencies: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
 		IsFunctionReady:     func(name string) bool { return name != "db.shop" },
+		CheckDependencies:   func([]string) error { return nil },
 		Wake: func(names []string) {
 			woken = names
 			cancel()

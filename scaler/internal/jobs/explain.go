@@ -50,7 +50,11 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.ConfigWarnings...),
 		Leader: leader,
 	}
-	for _, function := range c.ResolveDependencies(configured.Namespace, e.DependsOn) {
+	dependencies := c.ResolveDependencies(configured.Namespace, e.DependsOn)
+	if err := c.CheckDependencies(dependencies); err != nil {
+		e.Problems = append(e.Problems, err.Error())
+	}
+	for _, function := range dependencies {
 		if !c.IsFunctionReady(function) {
 			e.UnreadyDependencies = append(e.UnreadyDependencies, function)
 		}

@@ -25,6 +25,7 @@ type Run struct {
 	HasEnded        bool // marked as ended in the queue
 	EndedAt         time.Time
 	CancelRequested bool
+	DependencyErr   error // why the functions that a queued run depends on can never be ready together
 }
 
 // PlanInput is the state that NewPlan decides from.
@@ -152,6 +153,8 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 	switch {
 	case !isConfigured:
 		p.WaitReasons[run.Name] = "the job's configuration no longer exists"
+	case run.DependencyErr != nil: // waking its functions would only make them displace each other
+		p.WaitReasons[run.Name] = run.DependencyErr.Error()
 	case p.blockedBy[run.Job] != "": // later runs of a job do not overtake earlier ones
 		p.WaitReasons[run.Name] = "an earlier run is waiting: " + p.blockedBy[run.Job]
 	case slotsUsed[run.Job] >= configuration.NumberParallelJob:

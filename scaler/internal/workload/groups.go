@@ -25,15 +25,9 @@ func (v *Snapshot) checkGroups() {
 		return
 	}
 	slices.Sort(v.GroupMembers)
-	lookup := func(name string) (string, *function.Specification) {
-		if f := v.Functions[name]; f != nil {
-			return f.Namespace, f.Spec
-		}
-		return "", nil
-	}
 	for name, f := range v.Functions {
 		var problems []string
-		if _, err := function.NeededMembers(name, lookup); err != nil {
+		if _, err := function.NeededMembers(name, v.lookupSpec); err != nil {
 			problems = append(problems, err.Error())
 		}
 		if f.Spec.Group != nil && f.ExternalAutoscaler != "" && !f.ExternallyManaged {
@@ -46,4 +40,28 @@ func (v *Snapshot) checkGroups() {
 			v.Functions[name] = &updated
 		}
 	}
+}
+
+// CheckDependencies returns an error if the named functions can never be ready together, because they need two
+// members of one exclusive group.
+func (v *Snapshot) CheckDependencies(names []string) error {
+	if len(v.GroupMembers) == 0 {
+		return nil
+	}
+	const dependent = "" // no function has this name
+	_, err := function.NeededMembers(dependent, func(name string) (string, *function.Specification) {
+		if name == dependent {
+			return "", &function.Specification{DependsOn: names}
+		}
+		return v.lookupSpec(name)
+	})
+	return err
+}
+
+// lookupSpec returns a function's namespace and specification, which is nil if the name is unknown.
+func (v *Snapshot) lookupSpec(name string) (namespace string, spec *function.Specification) {
+	if f := v.Functions[name]; f != nil {
+		return f.Namespace, f.Spec
+	}
+	return "", nil
 }
