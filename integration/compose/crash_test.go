@@ -47,6 +47,18 @@ func (s *stack) waitUntilHealthy(t *testing.T) (i clusterInfo) {
 	return i
 }
 
+// findLeadingScaler returns the ID of the leading scaler's container.
+func (s *stack) findLeadingScaler(t *testing.T, i clusterInfo) string {
+	t.Helper()
+	for _, id := range s.listContainers(t, "scaler", "running") {
+		if strings.Contains(i.Scaler.Leader, s.inspect(t, id).Config.Hostname) {
+			return id
+		}
+	}
+	t.Fatalf("no scaler is %s", i.Scaler.Leader)
+	return ""
+}
+
 // backgroundLoad sends sync and async calls to a warm function and records the results.
 type backgroundLoad struct {
 	stop          chan struct{}
@@ -164,15 +176,7 @@ func testComponentCrashes(t *testing.T, s *stack) {
 	}{
 		{"the leading queue node", func(i clusterInfo) string { return s.listContainers(t, i.Queue.Leader, "running")[0] }},
 		{"an edge", func(clusterInfo) string { return s.listContainers(t, "edge", "running")[0] }},
-		{"the leading scaler", func(i clusterInfo) string {
-			for _, id := range s.listContainers(t, "scaler", "running") {
-				if strings.Contains(i.Scaler.Leader, s.inspect(t, id).Config.Hostname) {
-					return id
-				}
-			}
-			t.Fatalf("no scaler is %s", i.Scaler.Leader)
-			return ""
-		}},
+		{"the leading scaler", func(i clusterInfo) string { return s.findLeadingScaler(t, i) }},
 		{"docker-driver", func(clusterInfo) string { return s.listContainers(t, "docker-driver", "running")[0] }},
 	} {
 		t.Run(victim.name, func(t *testing.T) {
