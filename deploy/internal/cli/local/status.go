@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/secret"
@@ -136,12 +137,22 @@ func (o *options) statusCommand() *cobra.Command {
 		case err != nil:
 			return err
 		case *asJSON:
+			hideIdleChecks(status)
 			return cli.PrintJSON(c.OutOrStdout(), status)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s  %s\n\n", status.Name, status.URL)
 		return cli.PrintTable(c.OutOrStdout(), statusRows(status))
 	}
 	return c
+}
+
+// hideIdleChecks replaces the values of SlimFaas/IdleCheck, whose headers may hold tokens from the environment.
+func hideIdleChecks(status wire.LocalStatus) {
+	for _, w := range status.Workloads {
+		if w.Annotations[function.AnnotationIdleCheck] != "" {
+			w.Annotations[function.AnnotationIdleCheck] = "(hidden)"
+		}
+	}
 }
 
 // statusRows returns the table that `status` prints: a header, the components (SlimFaas's own processes and
