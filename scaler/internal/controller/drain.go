@@ -46,8 +46,9 @@ func (t *leaderTerm) advanceDrain(
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
 		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.DesiredReplicas,
 		Replicas:       t.drainCandidates(now, f, st, currentScale),
-		StopsByOrdinal: f.Kind == "StatefulSet", NeedsIdleCheck: st.awaitsIdleChecks(),
-		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
+		StopsByOrdinal: f.Kind == "StatefulSet", StopsUnreadyFirst: f.StopsUnreadyFirst,
+		NeedsIdleCheck: st.awaitsIdleChecks(),
+		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
@@ -117,8 +118,8 @@ func (t *leaderTerm) drainCandidates(
 		}
 		candidates = append(candidates, drain.Replica{
 			Victim: victim, Routable: publisher.IsRoutable(r), OpenCalls: openCalls[r.Name],
-			IsBeingReplaced: st.restart.isOldReplica(victim),
-			MayBeWorking:    st.mayBeWorking(now, victim), IdlePassedAt: st.idlePassedAt(now, victim),
+			IsReady: r.Phase == orchestrator.Ready, IsBeingReplaced: st.restart.isOldReplica(victim),
+			MayBeWorking: st.mayBeWorking(now, victim), IdlePassedAt: st.idlePassedAt(now, victim),
 		})
 	}
 	return candidates

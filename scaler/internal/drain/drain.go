@@ -30,6 +30,8 @@ type Replica struct {
 	// Routable is true if an edge may have sent it calls. A replica that never had an address needs no
 	// draining.
 	Routable bool
+	// IsReady is true if it passes its readiness check.
+	IsReady bool
 	// OpenCalls is the number of calls that edges report on it. It is used only to choose victims.
 	OpenCalls int
 	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
@@ -76,6 +78,8 @@ type Input struct {
 	Replicas          []Replica
 	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
 	StopsByOrdinal bool
+	// StopsUnreadyFirst is true if the orchestrator stops unready replicas before the victims, as for a Deployment.
+	StopsUnreadyFirst bool
 	// StopAllAtOnce is true if all victims must stop in one request, as when a function goes to sleep. Otherwise
 	// each stops as soon as it is idle.
 	StopAllAtOnce bool
@@ -153,6 +157,9 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
 		return next, RereadEdgeList, "an updated list of edges"
 	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
+		if blocker := next.wrongReplicaBlocker(in); blocker != "" {
+			return next, Wait, blocker
+		}
 		return next, Stop, waitingFor
 	}
 	return next, Wait, waitingFor

@@ -3,7 +3,7 @@
 // interfaces, and all of them pass the conformance suite in orchestratortest.
 //
 // A workload is the orchestrator's object behind one function, such as a Deployment. A replica is one
-// process, container or pod of a workload. A component is one of SlimFaasTotal's own processes. An epoch is the
+// process, container or pod of a workload. A component is one of SlimFaas's own processes. An epoch is the
 // fencing token of a leading scaler; it grows with each change of leader.
 package orchestrator
 
@@ -50,7 +50,7 @@ type Sink interface {
 	WorkloadChanged(Workload)
 	// WorkloadDeleted reports that the workload with the given Key was deleted.
 	WorkloadDeleted(key string)
-	// ComponentChanged delivers the new state of one of SlimFaasTotal's own processes.
+	// ComponentChanged delivers the new state of one of SlimFaas's own processes.
 	ComponentChanged(Component)
 	// WatchLost reports that the watch broke. The sink's state is stale until the next Reset.
 	WatchLost(err error)
@@ -73,15 +73,17 @@ type Workload struct {
 	TemplateHash      string // changes with the pod template; empty if the driver has none
 	ExternallyManaged bool   // never scaled, because something else owns its replica count
 	ManagedBy         string // describes that owner; empty if the function is redirected to a developer's debugUrl
+	// StopsUnreadyFirst is true if a scale-down removes unready replicas before the victims that the request names.
+	StopsUnreadyFirst bool
 	// ExternalAutoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at
-	// AutoscalerMinReplicas or above and is inactive at 0, so SlimFaasTotal scales such a workload only to
+	// AutoscalerMinReplicas or above and is inactive at 0, so SlimFaas scales such a workload only to
 	// and from 0.
 	ExternalAutoscaler    string
 	AutoscalerMinReplicas int
 	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
 	NoScaleDownReason string
-	// StoppedByUser means that the workload was stopped outside SlimFaasTotal. It stays down until a call, a wake
+	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
 	// RanToCompletion means that the workload ran to completion. It counts as ready for its dependents and is never
@@ -155,7 +157,7 @@ type Replica struct {
 	// not help.
 	Unschedulable bool
 	// Worker is set for a replica that is a worker: a process that opens a connection to an edge (the
-	// SlimFaasTotal proxy) and receives calls over it. No orchestrator runs it, and it has no address.
+	// SlimFaas proxy) and receives calls over it. No orchestrator runs it, and it has no address.
 	Worker *Worker
 }
 
@@ -165,7 +167,7 @@ type Worker struct {
 	Session     uint64 // the edge's session with the queue, under which the worker is registered
 }
 
-// Component is one of SlimFaasTotal's own processes, such as edge-0, queue-1 or scaler-0.
+// Component is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.
 type Component struct {
 	Name  string
 	Alive bool

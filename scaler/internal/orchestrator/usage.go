@@ -11,7 +11,7 @@ type Meter interface {
 	Usage(ctx context.Context) (Usage, error)
 }
 
-// Usage is one measurement of the memory and CPU used by functions and by SlimFaasTotal itself.
+// Usage is one measurement of the memory and CPU used by functions and by SlimFaas itself.
 type Usage struct {
 	// PerReplica holds the average usage of one ready replica, by workload Key. Workloads without data are
 	// omitted.

@@ -467,6 +467,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		CreatedAt:       o.createdAt,
 		DesiredReplicas: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
 		NoScaleDownReason: o.noScaleDownReason(), Images: o.images, SharesHostAddress: o.usesHostNetwork,
+		StopsUnreadyFirst: r.kind == kindDeployment,
 	}
 	w.ServicePorts, w.DriverWarnings = cluster.routing.describe(o)
 	if o.replicas > 0 {
@@ -498,7 +499,9 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 			"the scaler has no permission to read Services, so the port is chosen from the pods alone; allow it to get, "+
 				"list and watch Services, or set "+function.AnnotationPort)
 	}
-	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && cluster.isPodPatchForbidden(r.namespace) {
+	stopsSomePods := o.annotations["SlimFaas/Scale"] != "" ||
+		o.annotations[function.AnnotationIdleCheck] != "" && o.replicas > 1
+	if r.kind == kindDeployment && stopsSomePods && cluster.isPodPatchForbidden(r.namespace) {
 		w.DriverWarnings = append(w.DriverWarnings,
 			"on scale-down, Kubernetes chooses which pods to delete and may choose one with calls in flight; "+
 				"add the deletion-cost component so that the scaler can mark idle pods")

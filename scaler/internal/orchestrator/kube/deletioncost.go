@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 const (
@@ -24,12 +25,15 @@ const (
 // markVictims gives a low deletion cost to the victims, the pods that the scaler has drained of calls, so
 // that the ReplicaSet controller deletes those in the following scale-down. If the scaler may not patch pods
 // (see deploy/kubernetes/components/deletion-cost), the controller chooses the pods by itself.
-func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []string) {
+//
+// If a patch fails for another reason and the function has an idle check, markVictims returns an error, because
+// the controller might delete a pod that is working.
+func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []string) error {
 	d.mu.Lock()
 	isForbiddenInNamespace := d.cluster == nil || d.cluster.isPodPatchForbidden(o.namespace)
 	d.mu.Unlock()
 	if isForbiddenInNamespace || o.kind != kindDeployment {
-		return
+		return nil
 	}
 	for _, name := range victims {
 		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
@@ -37,13 +41,16 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 		case isForbidden(err):
 			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete",
 				"namespace", o.namespace, "err", err)
-			return
+			return nil
 		case err == nil:
 			d.mu.Lock()
 			d.deletionCostSetAt[o.namespace+"/"+name] = time.Now()
 			d.mu.Unlock()
+		case !apierrors.IsNotFound(err) && o.annotations[function.AnnotationIdleCheck] != "":
+			return fmt.Errorf("%w: setting the deletion cost of pod %s: %w", orchestrator.ErrRefused, name, err)
 		}
 	}
+	return nil
 }
 
 // checkPodPatchPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name

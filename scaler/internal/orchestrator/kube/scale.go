@@ -101,7 +101,9 @@ func (d *Driver) setReplicas(
 				function, &orchestrator.ConflictError{Function: function, Current: o.scaleState()})
 		}
 		if replicas > 0 && replicas < o.replicas {
-			d.markVictims(ctx, o, victims)
+			if err := d.markVictims(ctx, o, victims); err != nil {
+				return o.scaleState(), fmt.Errorf("scale %s: %w", function, err)
+			}
 		}
 		resourceVersion, err := d.patchScale(ctx, o, replicas)
 		switch {

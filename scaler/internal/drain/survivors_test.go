@@ -1,0 +1,31 @@
+package drain_test
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+)
+
+// Scaling a StatefulSet from 2 to 1 deletes ordinal 1, even if ordinal 0 is missing.
+func TestMissingOrdinalDoesNotExposeABusyReplica(t *testing.T) {
+	t.Parallel()
+	s := newScript(t, 2).setTarget(1)
+	s.in.StopsByOrdinal, s.in.NeedsIdleCheck, s.in.EdgesReadAt = true, true, s.now
+	s.in.Replicas = s.in.Replicas[1:]
+	s.in.Replicas[0].MayBeWorking = true
+	s.step(drain.Wait, "the missing replicas to start, or fn-hello-1 to pass its idle check")
+	s.in.Replicas[0].MayBeWorking = false
+	s.step(drain.Stop, "")
+}
+
+// The ReplicaSet controller deletes an unready pod before it considers the deletion cost.
+func TestUnreadyBusyReplicaDelaysTheScaleDown(t *testing.T) {
+	t.Parallel()
+	s := newScript(t, 2).setTarget(1)
+	s.in.StopsUnreadyFirst, s.in.NeedsIdleCheck, s.in.EdgesReadAt, s.in.LiveEdges = true, true, s.now, nil
+	s.in.Replicas[0].IsReady, s.in.Replicas[0].IdlePassedAt = true, s.now
+	s.in.Replicas[1].MayBeWorking = true
+	s.step(drain.Publish, "", victim(0)).step(drain.Wait, "fn-hello-1 to become ready", victim(0))
+	s.in.Replicas[1].IsReady = true
+	s.step(drain.Stop, "", victim(0))
+}
