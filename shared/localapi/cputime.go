@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// handleCPUTime reports the CPU time of one ready replica. It leaves the usage meter's readings alone.
+// handleCPUTime reports the CPU time of one started replica. It leaves the usage meter's readings alone.
 func (s *Server) handleCPUTime(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), measureTimeout)
 	defer cancel()

@@ -17,7 +17,7 @@ const (
 	measureTimeout      = 3 * time.Second
 )
 
-// Consumer is a consumer of memory and CPU whose usage is measured: the process or container of a ready
+// Consumer is a consumer of memory and CPU whose usage is measured: the process or container of a started
 // replica, or of a SlimFaas component.
 type Consumer struct {
 	ID          string // changes when the consumer restarts

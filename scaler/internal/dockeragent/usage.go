@@ -26,8 +26,8 @@ var slimfaasEntryPoints = []string{"/edge", "/queue", "/scaler"}
 // maxStatsBytes limits Docker's stats response for one container.
 const maxStatsBytes = 1 << 20
 
-// listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the ready
-// replicas of functions.
+// listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the
+// replicas that have started. One that has become unready counts too, because it may be too busy for its health check.
 func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consumer) {
 	add := func(id string, c localapi.Consumer) {
 		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.readStats(ctx, id) }
@@ -43,7 +43,7 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consum
 	}
 	for name, w := range d.activeWorkloadByName {
 		for _, r := range w.planner.Replicas() {
-			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].isReady {
+			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].wasReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.
 				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.planner.PausesToSleep})
 			}

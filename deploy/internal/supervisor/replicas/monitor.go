@@ -205,6 +205,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	}
 	switch {
 	case choice.socket.Port == 0, m.targetPortErr != nil:
+		m.withdrawAddress()
 		m.port = 0
 		return "", 0, errNotListening
 	case !choice.isConfirmed:
@@ -248,6 +249,26 @@ func (m *monitor) publishAddress() {
 	if !m.addressPublished && m.port != 0 {
 		m.fleet.updateReplica(m.workload, m.replica, m.fillAddress)
 	}
+}
+
+// withdrawAddress unpublishes the address if a port that an annotation names is no longer the function's own, so
+// that neither connections nor idle checks reach another program.
+func (m *monitor) withdrawAddress() {
+	if m.targetPortErr != nil && m.addressPublished {
+		m.addressPublished = false
+		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) { status.Host, status.Port = "", 0 })
+	}
+}
+
+// mayBeTooBusy reports whether a process that fails its health check may be working, and so must not be replaced:
+// it has open connections, or it has an idle check whose MaxDelay has not passed yet.
+func (m *monitor) mayBeTooBusy(now time.Time) bool {
+	if m.port == 0 {
+		return false
+	}
+	check := m.workload.fn.Spec.IdleCheck
+	return check != nil && m.health.wasEverReady && now.Sub(m.health.notReadySince) < check.MaxDelay ||
+		ports.HasConnections(m.port)
 }
 
 // fillAddress copies the address and health check into the published state, and marks them as published.
@@ -310,8 +331,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 		m.reportStartProblem(now, err)
 	}
 	if m.processDone != nil && h.isTimedOut(now) {
-		// A process with open connections may just be too busy to respond, so it is not replaced.
-		if m.port == 0 || !ports.HasConnections(m.port) {
+		if !m.mayBeTooBusy(now) {
 			return 0, true
 		}
 		return h.check.Period, false

@@ -13,7 +13,8 @@ import (
 )
 
 // UsageSources returns the processes whose CPU and memory usage is reported, each as a localapi.Consumer: the
-// supervisor, the components (edge, queue and scaler processes), and the ready replicas.
+// supervisor, the components (edge, queue and scaler processes), and the replicas that have started. One that
+// has become unready counts too, because it may be too busy for its health check.
 func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -27,7 +28,7 @@ func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	}
 	for name, w := range f.workloads {
 		for _, r := range w.replicas {
-			if r.process != nil && r.status.State == wire.LocalReady {
+			if r.process != nil && (r.status.State == wire.LocalReady || r.status.State == wire.LocalNotReady) {
 				sources = append(sources, newUsageSource(r.status.Instance, name, r.process.Usage))
 			}
 		}
