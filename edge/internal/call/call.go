@@ -74,7 +74,6 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 	if sessionAffinity == nil {
 		lease, ok = wake.TryAcquire(info.Function)
 	} else {
-		info.DisableRequestReuse() // parseAffinity may have edited the request's header
 		// A timeout of 0 means that leaseReplica does not wait.
 		lease, ok = sessionAffinity.leaseReplica(r.Context(), info, 0)
 	}

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"maps"
 	"net/http"
-	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
@@ -26,37 +25,17 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 	if a.resolveRequest(&info.writer, r, info) != &info.writer {
 		return nil
 	}
-	info.isReusable = a.Tracer == nil && len(w.Header()) == 0
-	if a.StrictOrigins && (info.strictOriginsExemption.host != "" || r.Header["Origin"] != nil) {
-		info.isReusable = false // the result depends on annotations, which may change
-	}
 	if !a.authorize(&info.writer, r, info) || info.Family != route.Function {
 		return nil
 	}
 	return r
 }
 
-// AdmitCachedCall is a faster AdmitSyncCall for a request whose header is identical to that of r, the
-// previous admitted request on the same connection. It reuses the route and the caller in info, and only
-// repeats the authorization. If it returns false, the event loop must parse the request again and call
-// AdmitSyncCall with a new writer.
-func (a *API) AdmitCachedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
-	if !info.isReusable || a.LoadShedder.IsShedding() ||
-		info.admissionInputs != a.currentAdmissionInputs(r, info.admissionInputs.identity, info) {
-		return false
-	}
-	info.ReceivedAt, info.writer.ResponseWriter, info.writer.Status, info.writer.BodyBytes = time.Now(), w, 0, 0
-	return a.authorize(&info.writer, r, info) && info.Family == route.Function
-}
-
-// DisableRequestReuse records that a handler may have modified the http.Request, so that the event loop
-// parses the next request again instead of passing this one to AdmitCachedCall.
-func (info *RequestInfo) DisableRequestReuse() { info.isReusable = false }
-
-// EndAdmittedCall counts and logs an admitted request whose response the event loop has sent completely.
-func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status, bodyBytes int) {
-	info.writer.Status, info.writer.BodyBytes = status, int64(bodyBytes)
-	a.endRequest(r, info, true)
+// EndAdmittedCall counts and logs an admitted request whose response the event loop has relayed.
+// responseCompleted is false if the response was aborted.
+func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status int, bodyBytes int64, responseCompleted bool) {
+	info.writer.Status, info.writer.BodyBytes = status, bodyBytes
+	a.endRequest(r, info, responseCompleted)
 }
 
 // ContinueAdmittedCall runs h for an admitted request that the event loop cannot finish without blocking, and

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -36,15 +37,12 @@ type RequestInfo struct {
 	// ReceivedAt is the time at which the request was read.
 	ReceivedAt time.Time
 
-	// admissionInputs is the configuration from which Route and Caller were derived. They may be reused only
-	// while it is unchanged.
-	admissionInputs admissionInputs
-	portConn        *PortConn // nil unless the request arrived on a function's port
-	isReusable      bool      // an identical next request on the connection may reuse this route and caller
-	span            tracing.RequestSpan
-	bodyLimit       message.Limit  // the maximum size of the request body
-	writer          responseWriter // wraps the server's writer; stored by value to save an allocation
-	wasShed         bool           // the request was refused because of CPU overload
+	callerKeysVersion apikey.Version // the list of keys in which KeyHolder was looked up
+	portConn          *PortConn      // nil unless the request arrived on a function's port
+	span              tracing.RequestSpan
+	bodyLimit         message.Limit  // the maximum size of the request body
+	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
+	wasShed           bool           // the request was refused because of CPU overload
 
 	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the
 	// functions' annotations allow.

@@ -6,30 +6,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// admissionInputs is everything that the result of resolveRequest depends on, apart from the request and its
-// connection. A cached result is valid as long as these inputs compare equal.
-type admissionInputs struct {
-	identity                 *callerIdentity
-	hostFunction             string         // the function that owns the request's host name, or empty
-	callerKeys, operatorKeys apikey.Version // versions of the API key lists
-}
-
-func (a *API) currentAdmissionInputs(r *http.Request, identity *callerIdentity, info *RequestInfo) admissionInputs {
-	return admissionInputs{
-		identity, a.functionForHost(r, identity, info), a.CallerKeys.Version(), a.OperatorKeys.Version(),
-	}
-}
-
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
-// the response. It returns nil if it has already responded. AdmitCachedCall reuses the result for requests
-// with an identical header, as long as the admissionInputs are unchanged and the edge is not shedding load.
+// the response. It returns nil if it has already responded.
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
 	onInternalListener := info.OnInternalListener
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
@@ -57,9 +41,8 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	a.awaitFunctionTable(r)
 	identity := a.identifyCaller(r, info)
-	info.admissionInputs = a.currentAdmissionInputs(r, identity, info)
 	toValidate := validate.Request{
-		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: info.admissionInputs.hostFunction,
+		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: a.functionForHost(r, identity, info),
 	}
 	requestRoute, refusal := validate.Check(toValidate, a.RequestLimits)
 	if a.StrictOrigins && a.refuseUnknownLocalhostName(w, r, info, requestRoute) {
@@ -71,6 +54,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	info.Route = requestRoute
 	info.Caller = identity.caller
+	info.callerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
 	info.KeyHolder, _ = a.CallerKeys.AuthenticateAndStripKey(r.Header)
 	if _, hasOperatorKey := a.OperatorKeys.AuthenticateAndStripKey(r.Header); hasOperatorKey {
 		info.Caller.IsOperator, info.Caller.IsInternal = true, true

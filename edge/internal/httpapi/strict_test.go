@@ -252,29 +252,26 @@ func TestHostAndCORSAnnotationsCoverOnlyTheirFunctionsAsyncCalls(t *testing.T) {
 	}
 }
 
-// Whether a foreign Host or Origin is allowed depends on annotations, which may change. AdmitCachedCall must
-// therefore refuse to repeat such an admission for the next request on the connection.
-func TestAdmissionWithForeignHostOrOriginIsNotCached(t *testing.T) {
+// The event loop admits requests by the same rules for Host and Origin as the ordinary handler.
+func TestEventLoopAdmissionChecksHostAndOrigin(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost)
 	cancelledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, c := range []struct {
-		request                 *http.Request
-		admitted, admittedAgain bool
+		request  *http.Request
+		admitted bool
 	}{
-		{localRequest("open.localhost", "POST /"), true, true},
-		{localRequest("other.example", "POST /function/open/"), false, false},
-		{localRequest(foreignHost, "POST /function/open/"), true, false},
-		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true, false},
+		{localRequest("open.localhost", "POST /"), true},
+		{localRequest("other.example", "POST /function/open/"), false},
+		{localRequest(foreignHost, "POST /function/open/"), true},
+		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true},
 	} {
 		var info httpapi.RequestInfo
 		r := fx.api.AdmitSyncCall(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
-		again := r != nil && fx.api.AdmitCachedCall(httptest.NewRecorder(), r, &info)
-		if (r != nil) != c.admitted || again != c.admittedAgain {
-			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v",
-				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.admittedAgain)
+		if (r != nil) != c.admitted {
+			t.Errorf("%s %v: admitted = %v, want %v", c.request.Host, c.request.Header, r != nil, c.admitted)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 	if !caller.FromWebPage {
 		trustedNamespaces = a.Functions.NamespacesTrusting(caller.Addr)
 	}
-	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.admissionInputs.callerKeys
+	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.callerKeysVersion
 	switch {
 	case len(trustedNamespaces) > 0:
 		identity = worker.Identity{Namespace: trustedNamespaces[0]}

@@ -1,99 +1,90 @@
 package proxy
 
 import (
-	"bytes"
-	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
 // Limits on a call that the event loop serves. A call that exceeds them continues on a goroutine.
 const (
-	// MaxEventLoopResponseBytes is the maximum size of a response, including its header, in bytes.
-	MaxEventLoopResponseBytes = 32 << 10
-	// EventLoopResponseTimeout is the maximum wait for the response. It is shorter than any function's timeout.
+	// MaxEventLoopHeaderBytes is the maximum size of a response header, in bytes.
+	MaxEventLoopHeaderBytes = 32 << 10
+	// EventLoopResponseTimeout is the maximum wait for the response header. It is shorter than any function's
+	// timeout.
 	EventLoopResponseTimeout = 500 * time.Millisecond
 )
 
-// qualifiesForEventLoop reports whether the call that ended with resp was small and fast enough for the event
-// loop to serve the connection's next calls.
+// qualifiesForEventLoop reports whether the event loop could have served the call that ended with resp, and so
+// should serve the connection's next calls.
 func (x *exchange) qualifiesForEventLoop(resp *http.Response) bool {
-	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxEventLoopResponseBytes &&
+	return x.body == nil && resp.ProtoMinor == 1 && (resp.ContentLength >= 0 || resp.TransferEncoding != nil) &&
 		time.Since(x.Start) < EventLoopResponseTimeout && !x.lease.Function.HasWorkers()
 }
 
 // CallCodec encodes a request for a replica and translates its response for the caller, as Forwarder.Serve
-// does, but without any I/O. It is for the event loop, which does its own socket I/O. It handles only simple
-// messages: fully buffered ones with a known length. Any other call must continue in Serve, with
-// Call.SentExchange set if the request was already written.
+// does, but without any I/O. It is for the event loop, which does its own socket I/O. It handles fully buffered
+// requests, and the responses whose header http1.ResponseParser accepts. Any other call must continue in Serve,
+// with Call.SentExchange set if the request was already written.
 //
-// A CallCodec is reused for one call after another, each going through ResetResponseWriter, AppendRequest and
-// AppendResponse. Header rewriting is deterministic, so it caches the last header in each direction together
-// with its inputs.
+// A CallCodec is reused for one call after another. Each goes through ResetResponseWriter, AppendRequest and
+// BeginResponse, and if that succeeds, through AppendBody for each read and finally EndCall.
 type CallCodec struct {
-	exchange     exchange
-	yieldFields  func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
-	encoder      upstream.Encoder
-	parser       http1.ResponseParser
-	writer       *http1.ResponseWriter
-	output       bufferConn // receives what writer writes
-	lastRequest  requestHeaderCache
-	lastResponse responseHeaderCache
+	// Response describes the response so far. It is valid after BeginResponse has succeeded.
+	Response ResponseInfo
+
+	exchange       exchange
+	yieldFields    func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
+	encoder        upstream.Encoder
+	parser         http1.ResponseParser
+	remainingBytes int64 // of the response body, or -1 if it is chunked
+	chunks         upstream.ChunkDecoder
+	writer         *http1.ResponseWriter
+	output         outputConn // receives what writer writes
 }
 
-// requestHeaderCache holds the last encoded request header and the inputs, other than the request, that
-// determined it.
-type requestHeaderCache struct {
-	spec    *function.Specification
-	address string
-	encoded []byte
-}
-
-// responseHeaderCache holds the last encoded response header and all inputs that determined it.
-type responseHeaderCache struct {
-	receivedHeader []byte // empty if nothing is cached
-	rewriter       header.LocationRewriter
-	edgeHeader     http.Header // fields that the edge set before forwarding
-	dateUnix       int64       // the second in the Date field
-	encoded        []byte
-	ResponseInfo
-}
-
-// ResponseInfo describes a response parsed by AppendResponse.
+// ResponseInfo describes a response that a CallCodec translates.
 type ResponseInfo struct {
-	// Status is 0 if the response is incomplete or not simple.
-	Status int
-	// ExpectedBytes is the total length of a simple response as the replica sends it, even if only a part has
-	// arrived. BodyBytes is the length of its body.
-	ExpectedBytes, BodyBytes int
+	Status     int
+	BodyBytes  int64
+	IsComplete bool
+	// CanReuseReplicaConn and CanReuseCallerConn report, once the response is complete, whether each connection
+	// can carry another request.
+	CanReuseReplicaConn, CanReuseCallerConn bool
 }
 
-// bufferConn is a net.Conn that collects what is written to it.
-type bufferConn struct {
-	net.Conn // nil; a fully buffered response needs only Write
-	bytes    []byte
+// Output is a part of a response for the caller, in three pieces: what precedes the payload, the payload, and
+// what follows it. A small payload is copied into the first piece instead.
+type Output [3][]byte
+
+// outputConn is a net.Conn that collects what is written to it, without copying the payload.
+type outputConn struct {
+	net.Conn             // nil; a response writer without deadlines needs only Write
+	bytes         []byte // everything except the payload
+	payload       []byte
+	payloadOffset int // where in bytes the payload belongs, or -1 if it was not written by itself
 }
 
-func (c *bufferConn) Write(p []byte) (int, error) {
-	c.bytes = append(c.bytes, p...)
+func (c *outputConn) Write(p []byte) (int, error) {
+	if len(p) > 0 && len(p) == len(c.payload) && &p[0] == &c.payload[0] {
+		c.payloadOffset = len(c.bytes)
+	} else {
+		c.bytes = append(c.bytes, p...)
+	}
 	return len(p), nil
 }
 
 // neverShuttingDown is the shutdown flag for all responses of a CallCodec. It stays false, because a server
-// that shuts down first takes its connections back from the event loop.
+// that shuts down first takes back the connections whose response has not begun.
 var neverShuttingDown atomic.Bool
 
 // NewCallCodec returns a CallCodec. Call ResetResponseWriter before each call.
 func NewCallCodec() *CallCodec {
-	s := &CallCodec{lastResponse: responseHeaderCache{edgeHeader: http.Header{}}}
+	s := &CallCodec{}
 	s.yieldFields, s.writer = s.exchange.yieldHeaderFields, http1.NewResponseWriter(&s.output, &neverShuttingDown)
 	return s
 }
@@ -108,59 +99,100 @@ func (s *CallCodec) ResetResponseWriter() http.ResponseWriter {
 }
 
 // AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
-// policy. matchesCachedHeader indicates that r equals the previous request except for the content of its
-// body.
-func (s *CallCodec) AppendRequest(
-	b []byte, r *http.Request, c *Call, matchesCachedHeader bool,
-) (_ []byte, reuse upstream.ReusePolicy) {
-	x, cache, lease := &s.exchange, &s.lastRequest, c.InitialLease
-	if spec := lease.Function.Spec(); !matchesCachedHeader || spec != cache.spec || lease.Address != cache.address {
-		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
-		x.initHeaderRewriting(r)
-		reqHeader := x.requestHeader(s.yieldFields)
-		reqHeader.Body = nil
-		*cache = requestHeaderCache{
-			spec: spec, address: lease.Address, encoded: s.encoder.Append(cache.encoded[:0], reqHeader),
+// policy.
+func (s *CallCodec) AppendRequest(b []byte, r *http.Request, c *Call) (_ []byte, reuse upstream.ReusePolicy) {
+	x := &s.exchange
+	*x = exchange{Call: *c, lease: c.InitialLease, inbound: r, inlineBody: http1.BodyOf(r), respHeader: s.writer.Header()}
+	x.initHeaderRewriting(r)
+	return s.encoder.Append(b, x.requestHeader(s.yieldFields)), upstream.ReusePolicyFor(r.Method, x.inlineBody != nil)
+}
+
+// BeginResponse translates the response header at the start of received, and returns its size. If ok is false,
+// nothing has changed: a size of zero means that the header is incomplete, and any other that the call must
+// continue in Serve.
+func (s *CallCodec) BeginResponse(received []byte) (headerSize int, ok bool) {
+	received = received[:min(len(received), MaxEventLoopHeaderBytes)]
+	resp, headerSize := s.parser.ReadHeader(received) //nolint:bodyclose // it has no reader
+	if resp == nil {
+		return headerSize, false
+	}
+	s.Response = ResponseInfo{Status: resp.StatusCode, CanReuseReplicaConn: !resp.Close}
+	s.remainingBytes, s.chunks = resp.ContentLength, upstream.ChunkDecoder{}
+	_ = s.exchange.processResponseHeader(resp.Header) // cannot fail without a timer
+	s.writer.RespondTo(s.exchange.inbound)
+	_, _ = writeHeaderAndBufferedBody(s.writer, resp) // writes no body
+	return headerSize, true
+}
+
+// AppendBody translates the next bytes of the response body, and returns what the caller must be sent, beginning
+// with the header after BeginResponse. The output points into received, which may be modified, and into the
+// returned extension of b. An error means that the body is malformed.
+func (s *CallCodec) AppendBody(b, received []byte) (_ []byte, output Output, err error) {
+	payload, err := s.decodeBody(received)
+	if err != nil {
+		return b, output, err
+	}
+	s.output = outputConn{bytes: b, payload: payload, payloadOffset: -1}
+	s.Response.BodyBytes += int64(len(payload))
+	_, _ = s.writer.Write(payload) // in-memory writes cannot fail
+	if !s.Response.IsComplete || len(s.chunks.Trailer) > 0 {
+		_ = s.writer.FlushError()
+	}
+	if s.Response.IsComplete {
+		for name, values := range s.chunks.Trailer {
+			s.writer.Header()[http.TrailerPrefix+name] = values
 		}
+		s.Response.CanReuseCallerConn = s.writer.End()
+	} else {
+		s.recordStreamActivity(len(payload) > 0)
 	}
-	x.lease, x.respHeader = lease, s.writer.Header()
-	return append(append(b, cache.encoded...), x.inlineBody...), upstream.ReusePolicyFor(r.Method, x.inlineBody != nil)
+	b, payloadOffset := s.output.bytes, s.output.payloadOffset
+	s.output = outputConn{}
+	if payloadOffset < 0 {
+		return b, Output{b}, nil
+	}
+	return b, Output{b[:payloadOffset], payload, b[payloadOffset:]}, nil
 }
 
-// AppendResponse appends to b the response for the caller, provided that received holds exactly one simple
-// response from the replica. It does not end the lease.
-func (s *CallCodec) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
-	x, cache := &s.exchange, &s.lastResponse
-	x.rewriter.ReplicaAddr = x.lease.Address
-	if len(received) == cache.ExpectedBytes && cache.matches(received, x, now) {
-		x.lease.MarkResponded()
-		return append(append(b, cache.encoded...), received[len(cache.receivedHeader):]...), cache.ResponseInfo
+// decodeBody returns the payload in received, and notes whether the response is complete.
+func (s *CallCodec) decodeBody(received []byte) (payload []byte, err error) {
+	var hasExtraBytes bool
+	if s.remainingBytes < 0 {
+		payload, hasExtraBytes, err = s.chunks.Decode(received)
+		s.Response.IsComplete = s.chunks.IsDone()
+	} else {
+		payload = received[:min(int64(len(received)), s.remainingBytes)]
+		s.remainingBytes -= int64(len(payload))
+		s.Response.IsComplete, hasExtraBytes = s.remainingBytes == 0, len(payload) < len(received)
 	}
-	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a slice of received
-	if resp == nil || size != len(received) {
-		return b, ResponseInfo{ExpectedBytes: size}
+	if hasExtraBytes {
+		s.Response.CanReuseReplicaConn = false
 	}
-	clear(cache.edgeHeader)
-	maps.Copy(cache.edgeHeader, x.respHeader)
-	s.output.bytes = b
-	_ = x.processResponseHeader(resp.Header)          // cannot fail without a timer
-	_, _ = writeHeaderAndBufferedBody(s.writer, resp) // in-memory writes cannot fail
-	s.writer.End()
-	out := s.output.bytes
-	s.output.bytes = nil
-	bodySize := len(http1.BufferedBody(resp.Body))
-	cache.ResponseInfo = ResponseInfo{Status: resp.StatusCode, ExpectedBytes: size, BodyBytes: bodySize}
-	cache.receivedHeader, cache.rewriter, cache.dateUnix = cache.receivedHeader[:0], x.rewriter, now.Unix()
-	if x.OnResponse == nil {
-		cache.receivedHeader = append(cache.receivedHeader, received[:size-bodySize]...)
-		cache.encoded = append(cache.encoded[:0], out[len(b):len(out)-bodySize]...)
-	}
-	return out, cache.ResponseInfo
+	return payload, err
 }
 
-// matches reports whether the cached header is valid for the received response.
-func (h *responseHeaderCache) matches(received []byte, x *exchange, now time.Time) bool {
-	return len(h.receivedHeader) > 0 && bytes.HasPrefix(received, h.receivedHeader) && x.OnResponse == nil &&
-		h.rewriter == x.rewriter &&
-		h.dateUnix == now.Unix() && maps.EqualFunc(h.edgeHeader, x.respHeader, slices.Equal)
+// recordStreamActivity applies Call.StreamIdleTimeout to a response that did not arrive in one piece.
+func (s *CallCodec) recordStreamActivity(hasPayload bool) {
+	x := &s.exchange
+	switch {
+	case x.idleMonitor == nil && x.StreamIdleTimeout > 0:
+		x.idleMonitor = &streamIdleMonitor{idleTimeout: x.StreamIdleTimeout}
+		x.idleMonitor.start(x.lease)
+	case hasPayload:
+		x.idleMonitor.recordActivity()
+	}
+}
+
+// MarkTruncated records that the replica has cut the response short. That counts as a failure of the function,
+// unless the replica is being stopped.
+func (s *CallCodec) MarkTruncated() {
+	if x := &s.exchange; x.ResponseTruncated != nil {
+		*x.ResponseTruncated = x.lease.Usable()
+	}
+}
+
+// EndCall ends the lease of a call whose response has begun.
+func (s *CallCodec) EndCall() {
+	s.exchange.idleMonitor.stop()
+	s.exchange.lease.End()
 }

@@ -8,12 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 const (
-	// deadlineCheckInterval is how often a loop with exchanges in progress checks their deadlines.
+	// deadlineCheckInterval is how often a loop checks its connections' deadlines, while there are any.
 	deadlineCheckInterval = 20 * time.Millisecond
 	// noTimeout makes poller.wait block without a timeout.
 	noTimeout time.Duration = -1
@@ -26,10 +25,13 @@ type callerConn struct {
 	// canceledCtx is the context of the requests that the loop parses. It is already canceled, so a routing
 	// or access check that would have to wait fails at once, and the request is handed off. Other checks are
 	// unaffected.
-	canceledCtx  context.Context
-	exchange     *exchange // nil: the connection is idle
-	requestCache requestCache
-	busyIndex    int // index in loop.busyConns while exchange is set
+	canceledCtx context.Context
+	exchange    *exchange // nil: the connection is idle
+	// deadline is when the connection is handed off or, during a response, closed. Zero means never.
+	deadline   time.Time
+	timedIndex int  // index in loop.timedConns while deadline is set
+	isNew      bool // just accepted
+	isWatched  bool // registered with the loop's poller
 	// maybeReadable is set if data may have arrived since the last read. The poller is edge-triggered.
 	maybeReadable  bool
 	peerClosed     bool  // the poller has reported a hangup
@@ -43,25 +45,33 @@ func newCallerConn(detached *serve.DetachedConn) *callerConn {
 	return &callerConn{DetachedConn: detached, canceledCtx: ctx}
 }
 
+// isRelaying reports whether a response has begun, so that the connection cannot be handed off.
+func (c *callerConn) isRelaying() bool { return c.exchange != nil && c.exchange.phase >= relayingBody }
+
 // loop is an event loop: one OS thread and the connections it serves.
 type loop struct {
 	*Loops
-	poller         *poller
-	incomingConns  []*callerConn // assigned but not yet registered; guarded by Loops.mu
-	usage          utilization
-	completedCalls atomic.Uint64
+	poller           *poller
+	incomingConns    []*callerConn // assigned but not yet registered; guarded by Loops.mu
+	incomingListener *listener     // likewise
+	usage            utilization
+	completedCalls   atomic.Uint64
 
 	// connsByFD maps a caller's descriptor, and during an exchange also the replica's, to the caller's
 	// connection.
-	connsByFD []*callerConn
-	busyConns []*callerConn // connections with an exchange in progress
-	now       time.Time     // when the last wait returned
-	readBuf   []byte
-	writeBuf  []byte
+	connsByFD     []*callerConn
+	timedConns    []*callerConn // connections with a deadline
+	listener      *listener     // nil unless this loop accepts connections
+	acceptedCount int           // connections accepted in the current measurement period
+	relayCount    int           // responses that are being relayed
+	isRecalled    bool          // the loop only finishes those responses
+	now           time.Time     // when the last wait returned
+	readBuf       []byte
+	writeBuf      []byte
 }
 
 func newLoop(loops *Loops, p *poller) *loop {
-	return &loop{Loops: loops, poller: p, readBuf: make([]byte, proxy.MaxEventLoopResponseBytes)}
+	return &loop{Loops: loops, poller: p, readBuf: make([]byte, readBufferSize)}
 }
 
 func (l *loop) run() {
@@ -74,24 +84,29 @@ func (l *loop) run() {
 	// A P is the Go scheduler's right to run Go code, and there are GOMAXPROCS of them. A busy loop keeps its
 	// P while it waits for events, which is cheaper than releasing and reacquiring it for each short wait.
 	maxLoopsHoldingP := int32(runtime.GOMAXPROCS(0)) - 1 // leave one P for the rest of the program
-	for {
+	for !l.isRecalled || l.relayCount > 0 {
 		timeout := noTimeout
-		if len(l.busyConns) > 0 {
+		if len(l.timedConns) > 0 {
 			timeout = deadlineCheckInterval
 		}
 		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedLoopCount.Load() <= maxLoopsHoldingP)
 		l.now = time.Now()
+		canAccept := false
 		for i := range events {
-			l.handleEvent(events[i].fd(), events[i].isHangup())
+			canAccept = canAccept || l.listener != nil && events[i].fd() == l.listener.FD
+			l.handleEvent(&events[i])
 		}
-		// A wake-up means that new connections were assigned, or that the loop must shut down.
-		if woken && !l.registerIncoming() {
-			l.handOffAll()
-			return
+		// Callers' sockets are added only after all events were handled, so that none gets an event that belongs
+		// to an earlier socket with the same descriptor.
+		if canAccept {
+			l.acceptConns()
+		}
+		if woken {
+			l.registerIncoming()
 		}
 		if l.now.Sub(lastExpiryCheckAt) >= deadlineCheckInterval {
 			lastExpiryCheckAt = l.now
-			l.handOffOverdue()
+			l.expireOverdue()
 		}
 		waitTime := l.now.Sub(waitStartedAt)
 		waitStartedAt = time.Now()
@@ -103,24 +118,51 @@ func (l *loop) run() {
 	}
 }
 
-// handleEvent handles a socket event. The event may belong to an earlier socket with the same descriptor, so
-// it is only a hint to try a read.
-func (l *loop) handleEvent(fd int, peerClosed bool) {
+// handleEvent handles an event of a caller's or a replica's socket.
+func (l *loop) handleEvent(e *event) {
+	fd := e.fd()
 	if fd >= len(l.connsByFD) || l.connsByFD[fd] == nil {
 		return // an idle connection to a replica, which upstream.Pool checks before the next use
 	}
 	c := l.connsByFD[fd]
 	defer l.recoverPanic(c)
-	if fd != c.FD {
-		l.readResponse(c, peerClosed)
-		return
+	if fd == c.FD {
+		l.handleCallerEvent(c, e)
+	} else {
+		l.handleReplicaEvent(c, e)
 	}
-	c.maybeReadable, c.peerClosed = true, c.peerClosed || peerClosed
-	switch {
-	case c.exchange == nil || c.exchange.replicaConn == nil:
-		l.readRequest(c)
-	case peerClosed:
-		c.exchange.handOffAt = l.now // hand off: the goroutine path handles disconnects
+}
+
+func (l *loop) handleCallerEvent(c *callerConn, e *event) {
+	c.maybeReadable, c.peerClosed = c.maybeReadable || e.isReadable(), c.peerClosed || e.isHangup()
+	switch x := c.exchange; {
+	case x == nil || x.phase == readingRequest:
+		if c.maybeReadable {
+			l.readRequest(c)
+		}
+	case x.phase < relayingBody:
+		if e.isHangup() {
+			l.setDeadline(c, l.now) // hand off: the goroutine path handles disconnects
+		}
+	case e.isBroken():
+		l.closeConn(c)
+	default:
+		l.checkCallerLeft(c)
+		if e.isWritable() && x.backlog != nil {
+			l.writeBacklog(c)
+		}
+	}
+}
+
+// handleReplicaEvent continues a call. The event may belong to an earlier socket with the same descriptor, so it
+// is only a hint to try a read or a write.
+func (l *loop) handleReplicaEvent(c *callerConn, e *event) {
+	x := c.exchange
+	x.replicaReadable, x.replicaClosed = x.replicaReadable || e.isReadable(), x.replicaClosed || e.isHangup()
+	if x.phase == connecting {
+		l.sendRequest(c, x.unsentRequest)
+	} else {
+		l.readResponse(c)
 	}
 }
 
@@ -131,33 +173,32 @@ func (l *loop) recoverPanic(c *callerConn) {
 		return
 	}
 	l.Log.Error("panic serving call in event loop", "panic", panicValue, "stack", string(debug.Stack()))
-	if x := c.exchange; x != nil {
-		if x.proxyCall.InitialLease != nil {
-			x.proxyCall.InitialLease.End()
-		}
-		if x.replicaConn != nil {
-			l.connsByFD[x.replicaConn.FD] = nil
-			x.replicaConn.Close()
-		}
-	}
 	if l.connsByFD[c.FD] == c {
 		l.closeConn(c)
 	}
 }
 
-// registerIncoming adds newly assigned connections to the poller. It returns false when the loop is shutting
-// down.
-func (l *loop) registerIncoming() bool {
-	incoming, shuttingDown := l.takeIncoming(l)
-	for _, c := range incoming {
-		if l.poller.Watch(c.FD) != nil {
-			// Give the connection back to the HTTP server; nil means that no bytes were read from it.
-			c.Return(nil)
-			continue
-		}
-		l.mapFD(c.FD, c) // the poller immediately reports data that is already there
+// registerIncoming takes over newly assigned connections and listeners. After Recall, it gives back everything
+// except the responses that are being relayed.
+func (l *loop) registerIncoming() {
+	conns, newListener, mustStop := l.takeIncoming(l)
+	for _, c := range conns {
+		l.register(c)
 	}
-	return !shuttingDown
+	if newListener != nil {
+		l.startAccepting(newListener)
+	}
+	if !mustStop || l.isRecalled {
+		return
+	}
+	l.isRecalled = true
+	l.stopAccepting(nil)
+	for fd, c := range l.connsByFD {
+		if c != nil && c.FD == fd && !c.isRelaying() {
+			l.handOff(c)
+		}
+	}
+	l.unrecalledLoops.Done()
 }
 
 // mapFD routes the events of fd to c.
@@ -168,26 +209,38 @@ func (l *loop) mapFD(fd int, c *callerConn) {
 	l.connsByFD[fd] = c
 }
 
-// handOffAll returns all connections to the HTTP server.
-func (l *loop) handOffAll() {
-	for fd, c := range l.connsByFD {
-		if c != nil && c.FD == fd {
+// setDeadline sets the connection's deadline, or removes it if deadline is zero.
+func (l *loop) setDeadline(c *callerConn, deadline time.Time) {
+	switch hadDeadline := !c.deadline.IsZero(); {
+	case !hadDeadline && !deadline.IsZero():
+		c.timedIndex, l.timedConns = len(l.timedConns), append(l.timedConns, c)
+	case hadDeadline && deadline.IsZero():
+		last := len(l.timedConns) - 1
+		l.timedConns[c.timedIndex] = l.timedConns[last]
+		l.timedConns[c.timedIndex].timedIndex = c.timedIndex
+		l.timedConns[last], l.timedConns = nil, l.timedConns[:last]
+	}
+	c.deadline = deadline
+}
+
+// expireOverdue hands off or closes the connections that have passed their deadline.
+func (l *loop) expireOverdue() {
+	for i := range slices.Backward(l.timedConns) { // backward, because a removal moves the last element to index i
+		switch c := l.timedConns[i]; {
+		case l.now.Before(c.deadline):
+		case c.isRelaying():
+			l.closeConn(c)
+		default:
 			l.handOff(c)
 		}
 	}
 }
 
-// handOffOverdue hands off the exchanges that have passed their deadline.
-func (l *loop) handOffOverdue() {
-	for i := range slices.Backward(l.busyConns) { // backward, because handOff moves the last element to index i
-		if c := l.busyConns[i]; !l.now.Before(c.exchange.handOffAt) {
-			l.handOff(c)
-		}
-	}
-}
-
-// rebalance marks half of an overloaded loop's active connections to move to another loop.
+// rebalance marks half of an overloaded loop's active connections to move to another loop, which
+// it starts if necessary. acceptConns shares new connections with that loop.
 func (l *loop) rebalance(now time.Time) {
+	acceptedCount := l.acceptedCount
+	l.acceptedCount = 0
 	if l.usage.busyFraction(now) <= l.BusyThreshold {
 		return
 	}
@@ -197,7 +250,7 @@ func (l *loop) rebalance(now time.Time) {
 			c.recentlyActive, recentlyActiveConns = false, append(recentlyActiveConns, c)
 		}
 	}
-	if len(recentlyActiveConns) < 2 {
+	if len(recentlyActiveConns)+acceptedCount < 2 {
 		return
 	}
 	targetLoop := l.pickSpareLoop(l, now)
@@ -208,14 +261,31 @@ func (l *loop) rebalance(now time.Time) {
 
 // unregister removes a connection from the loop without closing it.
 func (l *loop) unregister(c *callerConn) {
+	l.setDeadline(c, time.Time{})
 	l.connsByFD[c.FD] = nil
-	l.poller.Unwatch(c.FD)
+	if c.isWatched {
+		c.isWatched = false
+		l.poller.Unwatch(c.FD)
+	}
 }
 
-// closeConn closes a caller's connection and discards its exchange, if it has one. The exchange's lease and
-// replica connection must already have been released.
+// closeConn closes a caller's connection, and aborts its call if it has one.
 func (l *loop) closeConn(c *callerConn) {
-	l.takeExchange(c)
-	l.connsByFD[c.FD] = nil
-	c.Close()
+	if c.isRelaying() {
+		l.relayCount--
+	}
+	x := c.exchange
+	c.exchange, l.connsByFD[c.FD] = nil, nil
+	l.setDeadline(c, time.Time{})
+	defer c.Close()
+	if x == nil {
+		return
+	}
+	x.releaseBacklog()
+	if x.phase == relayingBody {
+		l.endCall(x, false)
+	} else if x.phase < relayingBody && x.proxyCall.InitialLease != nil { // only after a panic
+		l.closeReplicaConn(x)
+		x.proxyCall.InitialLease.End()
+	}
 }

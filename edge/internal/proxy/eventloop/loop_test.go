@@ -176,7 +176,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
-	longBody := strings.Repeat("long ", proxy.MaxEventLoopResponseBytes/4)
+	longBody := strings.Repeat("long ", 50_000)
 	const statusLine, lengthFive = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ beforeStall, afterStall, body string }{
 		"in the header":  {statusLine + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},

@@ -1,11 +1,11 @@
-// Package eventloop serves small, fast sync calls to running functions on epoll loops, without a goroutine
-// per connection. The HTTP server detaches a connection and passes it here after a call that a loop could
-// have served.
+// Package eventloop serves sync calls to running functions on epoll loops, without a goroutine per connection.
+// The first loop accepts the listener's connections. The HTTP server also detaches a connection and passes it
+// here after a call that a loop could have served.
 //
 // A loop only does socket I/O. It shares all routing, access checks and header logic with the goroutine path
 // (the ordinary handler, with one goroutine per connection) through package httpapi, package call and
-// proxy.CallCodec. Anything unusual or blocking is handed off to a goroutine, even in the middle of a call.
-// See ADR 46.
+// proxy.CallCodec. Anything unusual or blocking is handed off to a goroutine, up to the moment when the
+// response header is relayed. See ADR 46.
 package eventloop
 
 import (
@@ -34,11 +34,11 @@ type Options struct {
 	BusyThreshold float64
 }
 
-// Loops is the set of event loops of one listener. The first loop starts with the first connection, and more
-// start when all are busy. It is safe for concurrent use.
+// Loops is the set of event loops of one listener. It begins with one loop, and starts more when
+// all are busy. It is safe for concurrent use.
 type Loops struct {
 	Options
-	goroutines       sync.WaitGroup
+	unrecalledLoops  sync.WaitGroup // loops that have not yet given their connections back
 	startedLoopCount atomic.Int32
 
 	mu       sync.Mutex // guards the fields below
@@ -127,19 +127,22 @@ func (lo *Loops) startLoop() *loop {
 	if started := lo.startedLoopCount.Add(1); started > 1 {
 		rest.EnsureProcs(int(started) + 1) // raise GOMAXPROCS, since each busy loop occupies a scheduler P
 	}
-	lo.goroutines.Go(l.run)
+	lo.unrecalledLoops.Add(1)
+	go l.run()
 	return l
 }
 
-// takeIncoming returns the connections newly assigned to l, and whether l must shut down.
-func (lo *Loops) takeIncoming(l *loop) (incoming []*callerConn, closed bool) {
+// takeIncoming returns the connections and the listener newly assigned to l, and whether l must shut down.
+func (lo *Loops) takeIncoming(l *loop) (conns []*callerConn, newListener *listener, closed bool) {
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
-	incoming, l.incomingConns = l.incomingConns, nil
-	return incoming, lo.isClosed
+	conns, l.incomingConns = l.incomingConns, nil
+	newListener, l.incomingListener = l.incomingListener, nil
+	return conns, newListener, lo.isClosed
 }
 
-// Recall returns all connections to the HTTP server and waits for the loops to exit.
+// Recall returns all connections to the HTTP server, and waits for that. A connection on which a response is
+// being relayed follows when that response ends, and each loop exits after its last one.
 func (lo *Loops) Recall() {
 	lo.mu.Lock()
 	lo.isClosed = true
@@ -147,7 +150,7 @@ func (lo *Loops) Recall() {
 		l.poller.wake()
 	}
 	lo.mu.Unlock()
-	lo.goroutines.Wait()
+	lo.unrecalledLoops.Wait()
 }
 
 // StartedCount returns the number of loops that have been started.

@@ -8,10 +8,15 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 )
 
 // supported reports whether event loops are available on this platform.
 const supported = true
+
+// readEvents is the edge-triggered interest in input.
+const readEvents = unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET
 
 // poller is an epoll instance that implements upstream.Watcher. It must not be registered with Go's
 // netpoller, which would wake another thread for every event.
@@ -28,8 +33,17 @@ type event unix.EpollEvent
 
 func (e *event) fd() int { return int(e.Fd) }
 
-// isHangup reports whether the peer has closed the socket or the socket has failed.
-func (e *event) isHangup() bool { return e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR) != 0 }
+// isReadable reports whether a read would not block.
+func (e *event) isReadable() bool { return e.Events&unix.EPOLLIN != 0 || e.isHangup() }
+
+// isWritable reports whether a write would not block. See poller.rearm.
+func (e *event) isWritable() bool { return e.Events&unix.EPOLLOUT != 0 }
+
+// isHangup reports whether the peer has stopped sending or the socket has failed.
+func (e *event) isHangup() bool { return e.Events&unix.EPOLLRDHUP != 0 || e.isBroken() }
+
+// isBroken reports whether the socket has failed or was shut down in both directions.
+func (e *event) isBroken() bool { return e.Events&(unix.EPOLLHUP|unix.EPOLLERR) != 0 }
 
 func newPoller() (p *poller, err error) {
 	p = &poller{}
@@ -51,11 +65,18 @@ func newPoller() (p *poller, err error) {
 
 // Watch implements upstream.Watcher. Events are edge-triggered.
 func (p *poller) Watch(fd int) error {
-	interest := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)}
+	interest := unix.EpollEvent{Events: readEvents, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epollFD, unix.EPOLL_CTL_ADD, fd, &interest); err != nil {
 		return fmt.Errorf("adding a descriptor to an epoll instance: %w", err)
 	}
 	return nil
+}
+
+// rearm makes the next wait report fd again if it is ready. From then on it is also reported when it becomes
+// writable.
+func (p *poller) rearm(fd int) {
+	interest := unix.EpollEvent{Events: readEvents | unix.EPOLLOUT, Fd: int32(fd)}
+	_ = unix.EpollCtl(p.epollFD, unix.EPOLL_CTL_MOD, fd, &interest) // fails only for a descriptor that is not watched
 }
 
 // Unwatch implements upstream.Watcher.
@@ -69,8 +90,7 @@ func (p *poller) Unwatch(fd int) {
 
 // IsIdle implements upstream.Watcher.
 func (*poller) IsIdle(fd int) bool {
-	var peekBuf [1]byte
-	_, errno := socketIO(unix.SYS_RECVFROM, fd, peekBuf[:], unix.MSG_PEEK)
+	_, errno := peek(fd)
 	return errno == syscall.EAGAIN
 }
 
@@ -131,6 +151,32 @@ func read(fd int, b []byte) (int, syscall.Errno) { return socketIO(unix.SYS_RECV
 
 func write(fd int, b []byte) (int, syscall.Errno) {
 	return socketIO(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
+}
+
+// peek reads one byte without consuming it.
+func peek(fd int) (int, syscall.Errno) {
+	var peekBuf [1]byte
+	return socketIO(unix.SYS_RECVFROM, fd, peekBuf[:], unix.MSG_PEEK)
+}
+
+// writePieces writes the concatenation of pieces with one system call.
+func writePieces(fd int, pieces *proxy.Output) (int, syscall.Errno) {
+	if len(pieces[1])+len(pieces[2]) == 0 {
+		return write(fd, pieces[0])
+	}
+	var vectors [len(pieces)]unix.Iovec
+	for i, piece := range pieces {
+		vectors[i].Base = unsafe.SliceData(piece) //nolint:gosec // the kernel stays within the length
+		vectors[i].SetLen(len(piece))
+	}
+	message := unix.Msghdr{Iov: &vectors[0]}
+	message.SetIovlen(len(vectors))
+	n, _, errno := unix.RawSyscall(unix.SYS_SENDMSG, uintptr(fd),
+		uintptr(unsafe.Pointer(&message)), unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT) //nolint:gosec // the kernel only reads it
+	if errno != 0 {
+		return -1, errno
+	}
+	return int(n), 0
 }
 
 // socketIO receives or sends on a socket. It never blocks, so it can use a raw system call.

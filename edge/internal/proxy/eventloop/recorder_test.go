@@ -154,10 +154,10 @@ func init() {
 		"/too-long": "close " + statusLine +
 			"Content-Length: 2\r\n\r\nhiHTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled",
 		"/nonsense": "close nonsense\r\n\r\n",
-		// No response at all, then a truncated header, a truncated chunk, and an invalid chunk size.
+		// No response at all, then a truncated header, a missing last chunk, and an invalid chunk size.
 		"/gone":        "close ",
 		"/half-head":   "close " + statusLine + "Content-Le",
-		"/half-chunks": "close " + statusLine + "Transfer-Encoding: chunked\r\n\r\n5\r\nhi",
+		"/half-chunks": "close " + statusLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n",
 		"/odd-chunks":  "close " + statusLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nhi\r\nz\r\nhi\r\n0\r\n\r\n",
 		"/switched":    "close HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n",
 		"/continue":    "HTTP/1.1 100 Continue\r\n\r\n" + statusLine + "Content-Length: 2\r\n\r\nhi",

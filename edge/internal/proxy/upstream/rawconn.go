@@ -28,21 +28,32 @@ type RawConn struct {
 	// FD is the non-blocking socket.
 	FD int
 
-	address string
-	watcher Watcher
+	address   string
+	watcher   Watcher
+	wasReused bool // has carried an earlier request
 }
 
 // Close closes the socket.
 func (c *RawConn) Close() { _ = syscall.Close(c.FD) }
 
-// TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
-// connection would have to be dialed. Release the result with PutRaw, ResumeAsExchange or Close.
-func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now time.Time) *RawConn {
+// IsNew reports whether the connection was dialed for its current request, and so may still be connecting.
+func (c *RawConn) IsNew() bool { return !c.wasReused }
+
+// TakeRaw returns a connection to address that is registered with watcher. If none is idle and mayDial is set, it
+// starts a dial without waiting for it. It returns nil if the request needs Open. Release the result with PutRaw,
+// ResumeAsExchange or Close.
+func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher Watcher, now time.Time) *RawConn {
 	for {
-		pooled, found, _ := p.takeIdle(address, reuse, watcher)
+		pooled, found, singleUse := p.takeIdle(address, reuse, watcher)
 		switch {
-		case !found:
+		case !found && (singleUse || !mayDial):
 			return nil
+		case !found:
+			fd, err := startDial(address)
+			if err != nil {
+				return nil // Open reports the error
+			}
+			pooled.rawConn = &RawConn{FD: fd, address: address}
 		case !p.isUsable(pooled, now):
 			pooled.close()
 			continue
@@ -57,7 +68,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now t
 			if err != nil {
 				return nil
 			}
-			pooled.rawConn = &RawConn{FD: fd, address: address}
+			pooled.rawConn = &RawConn{FD: fd, address: address, wasReused: true}
 		}
 		pooled.rawConn.watcher = watcher
 		if watcher.Watch(pooled.rawConn.FD) != nil {
@@ -70,6 +81,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now t
 
 // PutRaw returns a connection to the pool after its response has been fully read.
 func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
+	rawConn.wasReused = true
 	p.putIdle(rawConn.address, idleConn{rawConn: rawConn, watcher: rawConn.watcher, idleSince: now})
 }
 
@@ -99,6 +111,6 @@ func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
 		return nil, fmt.Errorf("taking over a connection to %s: %w", rawConn.address, err)
 	}
 	c := newConn(netConn, p, rawConn.address)
-	c.wasReused = true
+	c.wasReused = rawConn.wasReused
 	return c, nil
 }
