@@ -75,13 +75,13 @@ func (a annotationSet) readGroup(spec *Specification) *Group {
 // GroupID identifies an exclusive group.
 type GroupID struct{ Namespace, Name string }
 
-// NeededMembers returns the member of each exclusive group that must run for the named function to work: the
-// function itself, or one of its direct or indirect dependencies. It fails if the function needs two members of
-// one group. lookup returns a function's namespace and specification, which is nil if the name is unknown.
-func NeededMembers(
+// NeededMember returns the member of an exclusive group that must run for the named function to work, or "". That
+// is the function itself, or one of its direct or indirect dependencies. It fails if the function needs two members,
+// even of different groups, whose turns might never coincide. lookup returns a function's namespace and
+// specification, which is nil if the name is unknown.
+func NeededMember(
 	name string, lookup func(name string) (namespace string, spec *Specification),
-) (map[GroupID]string, error) {
-	var members map[GroupID]string
+) (member string, group GroupID, err error) {
 	needed := []string{name}
 	for i := 0; i < len(needed); i++ {
 		namespace, spec := lookup(needed[i])
@@ -97,15 +97,16 @@ func NeededMembers(
 			continue
 		}
 		id := GroupID{namespace, spec.Group.Name}
-		if other, found := members[id]; found {
-			return nil, fmt.Errorf("%s: %s and %s would have to run at the same time, but both are in the exclusive "+
-				"group %s; remove a dependency, or take one of them out of the group",
-				AnnotationDependsOn, other, needed[i], id.Name)
+		if member == "" {
+			member, group = needed[i], id
+			continue
 		}
-		if members == nil {
-			members = map[GroupID]string{}
+		obstacle := "their exclusive groups take turns independently"
+		if id == group {
+			obstacle = "both are in the exclusive group " + id.Name
 		}
-		members[id] = needed[i]
+		return "", GroupID{}, fmt.Errorf("%s: %s and %s would have to run at the same time, but %s; remove a "+
+			"dependency, or take one of them out of its group", AnnotationDependsOn, member, needed[i], obstacle)
 	}
-	return members, nil
+	return member, group, nil
 }

@@ -1,7 +1,6 @@
 package function
 
 import (
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -33,24 +32,26 @@ func TestGroupRefusesContradictorySettings(t *testing.T) {
 	}
 }
 
-func TestNeededMembers(t *testing.T) {
+func TestNeededMember(t *testing.T) {
 	t.Parallel()
 	gpu := &Group{Name: "gpu"}
 	specs := map[string]*Specification{
 		"llm": {Group: gpu, DependsOn: []string{"chat", "unknown"}}, "tts": {Group: gpu}, "tts.other": {Group: gpu},
-		"chat": {DependsOn: []string{"llm", "tts.other"}}, "voice": {DependsOn: []string{"chat", "tts"}},
-		"agent": {Group: gpu, DependsOn: []string{"chat"}},
+		"chat": {DependsOn: []string{"llm"}}, "voice": {DependsOn: []string{"chat", "tts"}},
+		"agent": {Group: gpu, DependsOn: []string{"chat"}}, "both": {DependsOn: []string{"llm", "tts.other"}},
 	}
 	lookup := func(name string) (string, *Specification) {
 		_, namespace, _ := strings.Cut(name, ".")
 		return namespace, specs[name]
 	}
-	members, err := NeededMembers("chat", lookup)
-	if want := (map[GroupID]string{{"", "gpu"}: "llm", {"other", "gpu"}: "tts.other"}); !maps.Equal(members, want) {
-		t.Errorf("got %v, %v", members, err)
+	member, group, err := NeededMember("chat", lookup)
+	if member != "llm" || group != (GroupID{"", "gpu"}) || err != nil {
+		t.Errorf("got %q, %v, %v", member, group, err)
 	}
-	for name, want := range map[string]string{"voice": "tts and llm", "agent": "agent and llm"} {
-		if _, err := NeededMembers(name, lookup); err == nil || !strings.Contains(err.Error(), want) {
+	for name, want := range map[string]string{
+		"voice": "tts and llm", "agent": "agent and llm", "both": "take turns independently",
+	} {
+		if _, _, err := NeededMember(name, lookup); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

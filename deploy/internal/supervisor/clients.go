@@ -205,7 +205,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
 		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
-			s.wakeThroughScaler(ctx, withoutGroupRivals(projectParts.Functions), request.Environ)
+			s.wakeThroughScaler(ctx, withoutGroupRivals(projectParts.Functions, s.plan.stateDir.isPaused), request.Environ)
 			portURLs, notes := s.awaitEdgePorts(ctx, projectParts.Functions, reservedPorts)
 			send(wire.LocalJoined{Type: wire.LocalJoinEventReady, PortURLs: portURLs, Notes: notes})
 		}

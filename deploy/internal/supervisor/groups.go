@@ -1,9 +1,6 @@
 package supervisor
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -15,18 +12,19 @@ func startsThroughScaler(f manifest.Function) bool {
 }
 
 // withoutGroupRivals returns the functions that can run together. It leaves out each function that is, or depends
-// on, a member of an exclusive group of which an earlier function needs another member.
-func withoutGroupRivals(functions []manifest.Function) (compatible []manifest.Function) {
+// on, a member of an exclusive group of which an earlier function needs another member. A paused function does not
+// claim a group.
+func withoutGroupRivals(functions []manifest.Function, isPaused func(name string) bool) []manifest.Function {
+	var compatible []manifest.Function
 	chosen := map[function.GroupID]string{}
 	for _, f := range functions {
-		needed, err := manifest.NeededMembers(functions, f.Name)
-		hasRival := slices.ContainsFunc(slices.Collect(maps.Keys(needed)), func(id function.GroupID) bool {
-			return chosen[id] != "" && chosen[id] != needed[id]
-		})
-		if err == nil && !hasRival {
-			maps.Copy(chosen, needed)
-			compatible = append(compatible, f)
+		member, group, err := manifest.NeededMember(functions, f.Name)
+		hasRival := chosen[group] != "" && chosen[group] != member
+		if err != nil || hasRival || member != "" && (isPaused(member) || isPaused(f.Name)) {
+			continue
 		}
+		chosen[group] = member
+		compatible = append(compatible, f)
 	}
 	return compatible
 }

@@ -17,9 +17,10 @@ func TestUpStartsOneMemberOfEachGroup(t *testing.T) {
 		{Name: "image", Spec: function.Specification{Group: gpu0}},
 		{Name: "llm", Spec: function.Specification{Group: gpu0}},
 		{Name: "paint", Spec: function.Specification{DependsOn: []string{"image"}}},
+		{Name: "paused", Spec: function.Specification{Group: gpu1}},
 		{Name: "tts", Spec: function.Specification{Group: gpu1}},
 		{Name: "web"},
-	}) {
+	}, func(name string) bool { return name == "paused" }) {
 		started = append(started, f.Name)
 	}
 	if want := []string{"chat", "llm", "tts", "web"}; !slices.Equal(started, want) {

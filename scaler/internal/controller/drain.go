@@ -47,8 +47,8 @@ func (t *leaderTerm) advanceDrain(
 		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.DesiredReplicas,
 		Replicas:       t.drainCandidates(now, f, st, currentScale),
 		StopsByOrdinal: f.Kind == "StatefulSet", StopsUnreadyFirst: f.StopsUnreadyFirst,
-		NeedsIdleCheck: st.awaitsIdleChecks(),
-		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
+		NeedsIdleCheck: st.awaitsIdleChecks(), AwaitsCallbacks: st.turn.AwaitsCallbacks,
+		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
@@ -59,10 +59,6 @@ func (t *leaderTerm) advanceDrain(
 	if previousDrain == nil && st.drain != nil {
 		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims,
 			"reason", st.decision.Reason)
-	}
-	if action == drain.Stop && t.awaitsUnfinishedWork(now, st) {
-		st.waitingFor = "callbacks of async calls, or calls to the functions that depend on it"
-		return drain.Wait
 	}
 	if action == drain.Stop && now.Before(st.retryAt) {
 		return drain.Wait

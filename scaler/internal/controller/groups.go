@@ -13,6 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
+// unconfirmedStartTimeout is how long a member keeps its group after a start request that got no response. The
+// request is normally repeated long before that.
+const unconfirmedStartTimeout = time.Minute
+
 // planTurns advances the exclusive groups, and returns what they require of each affected function.
 func (t *leaderTerm) planTurns(
 	now time.Time, workloads *workload.Snapshot, evaluator *decide.Evaluator, inputs []*decide.Function,
@@ -25,15 +29,20 @@ func (t *leaderTerm) planTurns(
 			return strings.Compare(f.Name, name)
 		})
 		st.plannedRevision = st.currentScale(f).Revision
+		if inputs[i].RequestedReplicas > 0 {
+			st.startUnconfirmedUntil = time.Time{}
+		}
 		members = append(members, decide.Member{
 			Function: inputs[i], Namespace: f.Namespace, HasProcess: f.HasProcess(),
 			ScaleInFlight: st.scaleRequestInFlight || st.scaleOutcomeUnknown, Restarting: st.restart != nil,
 			FailsToStart: failsToStart(f), MustNotStop: f.NoScaleDownReason != "",
 			IsBusyAfterDrain: st.isBusyAfterDrain(now),
+			StartUnconfirmed: now.Before(st.startUnconfirmedUntil),
 		})
 	}
 	limits := decide.GroupLimits{
 		NoStart: !workloads.WatchConnected || !workloads.PausesKnown(), NoStop: scaleDownBlocker != "",
+		DrainTimeout: t.IdleDrainTimeout,
 	}
 	if t.followsLeader { // the previous leader's last start may not be visible yet
 		limits.NoStartBefore = t.startedAt.Add(decide.GroupSettleTime)
@@ -52,18 +61,12 @@ func (t *leaderTerm) debounce() time.Duration {
 	return busDebounce
 }
 
-// failsToStart reports whether the function's replica cannot be created or has crashed. Every driver uses the word
-// "crash" for the latter.
+// failsToStart reports whether the function's replica cannot be created, cannot be started or has crashed. Every
+// driver uses the word "crash" for the last.
 func failsToStart(f *workload.Function) bool {
 	return f.ReplicaCreateError != "" || slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool {
-		return r.Unschedulable || strings.Contains(strings.ToLower(r.NotReadyReason), "crash")
+		return r.Unschedulable || r.FailsToStart || strings.Contains(strings.ToLower(r.NotReadyReason), "crash")
 	})
-}
-
-// awaitsUnfinishedWork reports whether a drained member must keep running for work that its drain cannot see.
-func (t *leaderTerm) awaitsUnfinishedWork(now time.Time, st *functionState) bool {
-	deadline := t.drainDeadline(st)
-	return st.turn.HasUnfinishedWork && (deadline.IsZero() || now.Before(deadline))
 }
 
 // sleepConfirmations returns the requests that must succeed before a member of a group starts, one for each of the

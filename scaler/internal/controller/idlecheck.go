@@ -25,7 +25,8 @@ type IdleChecker interface {
 	Check(ctx context.Context, name string, replica *orchestrator.Replica, check *function.IdleCheck) decide.IdleResult
 }
 
-// idleChecks tracks the idle checks of one function's replicas. It is empty unless the function is to lose replicas.
+// idleChecks tracks the idle checks of one function's replicas. It is empty unless the function is to lose replicas,
+// or takes part in the handover of an exclusive group.
 type idleChecks struct {
 	check    *function.IdleCheck // the configuration that the results belong to
 	replicas []*replicaCheck     // in the order of their ordinals
@@ -38,9 +39,8 @@ type replicaCheck struct {
 	decide.ReplicaIdleState
 	id      drain.Victim
 	replica *orchestrator.Replica
-	// startedAt and endedAt are the times of the check that gave the current result.
-	startedAt, endedAt time.Time
-	cancel             context.CancelFunc // nil unless a check is running
+	endedAt time.Time          // of the check that gave the current result
+	cancel  context.CancelFunc // nil unless a check is running
 }
 
 // idleCheckReport is what a finished check reports to the leader's goroutine.
@@ -54,7 +54,7 @@ type idleCheckReport struct {
 // decide.
 func (st *functionState) refreshIdleStates(f *workload.Function) []decide.ReplicaIdleState {
 	checks := &st.idleChecks
-	if checks.check != f.Spec.IdleCheck || !checks.isNeeded {
+	if checks.check != f.Spec.IdleCheck || !checks.isNeeded && !st.turn.ChecksIdle {
 		checks.reset()
 	}
 	checks.check = f.Spec.IdleCheck
@@ -119,7 +119,7 @@ func (st *functionState) mayBeWorking(now time.Time, id drain.Victim) bool {
 // the zero time.
 func (st *functionState) idlePassedAt(now time.Time, id drain.Victim) time.Time {
 	if c := st.idleChecks.find(id); c != nil && c.MayStop(now, st.idleChecks.check) {
-		return c.startedAt
+		return c.CheckedAt
 	}
 	return time.Time{}
 }
@@ -129,7 +129,7 @@ func (st *functionState) idlePassedAt(now time.Time, id drain.Victim) time.Time 
 func (st *functionState) isBusyAfterDrain(now time.Time) bool {
 	return st.drain != nil && slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
 		drainedAt, isDrained := st.drain.IdleSince[c.id]
-		return isDrained && !c.startedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
+		return isDrained && !c.CheckedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
 	})
 }
 
@@ -138,13 +138,13 @@ func (st *functionState) isBusyAfterDrain(now time.Time) bool {
 func (t *leaderTerm) startIdleChecks(
 	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
 ) (nextAt time.Time) {
-	if !st.awaitsIdleChecks() || st.scaleRequestInFlight || st.scaleOutcomeUnknown {
+	if !st.awaitsIdleChecks() && !st.turn.ChecksIdle || st.scaleRequestInFlight || st.scaleOutcomeUnknown {
 		return time.Time{}
 	}
 	check, interval := st.idleChecks.check, decide.IdleCheckInterval(now, f.Spec)
 	for _, c := range st.idleChecks.replicas {
 		dueAt := c.endedAt.Add(interval)
-		if st.drain != nil && c.startedAt.Before(st.drain.IdleSince[c.id]) {
+		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || st.drain != nil && c.CheckedAt.Before(st.drain.IdleSince[c.id]) {
 			dueAt = now
 		}
 		nextAt = earliestAfter(nextAt, dueAt, now)
@@ -168,7 +168,7 @@ func (t *leaderTerm) startIdleChecks(
 func (t *leaderTerm) handleIdleCheck(report *idleCheckReport) {
 	t.idleChecksInFlight--
 	c := report.target
-	c.cancel, c.startedAt, c.endedAt = nil, report.startedAt, time.Now()
+	c.cancel, c.CheckedAt, c.endedAt = nil, report.startedAt, time.Now()
 	c.Record(c.endedAt, report.result)
 }
 

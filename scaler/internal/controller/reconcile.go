@@ -41,6 +41,8 @@ type functionState struct {
 
 	turn            decide.Turn           // what the exclusive groups require of the function
 	plannedRevision orchestrator.Revision // of a member, when the turns were last planned
+	// startUnconfirmedUntil is set while a request to start a member may have taken effect unseen.
+	startUnconfirmedUntil time.Time
 
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
 	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax

@@ -193,6 +193,11 @@ func (t *leaderTerm) handleResult(result taskResult) {
 	}
 	st.scaleRequestInFlight = false
 	now := time.Now()
+	st.startUnconfirmedUntil = time.Time{}
+	if st.decisionInput.Spec.Group != nil && result.replicasBefore == 0 &&
+		errors.Is(result.err, orchestrator.ErrUnreachable) {
+		st.startUnconfirmedUntil = now.Add(unconfirmedStartTimeout)
+	}
 	var conflict *orchestrator.ConflictError
 	switch {
 	case result.err == nil:

@@ -13,6 +13,10 @@ import (
 // that it does not show yet: after a start that never became ready, and after a change of leader.
 const GroupSettleTime = 2 * time.Second
 
+// removedHolderGrace is how long no member starts after the holder has been deleted. Its replica is then no longer
+// visible, but may still be stopping. It is the default termination grace period of Kubernetes.
+const removedHolderGrace = 30 * time.Second
+
 // Member is the state of a function in an exclusive group. Spec.Group is not nil.
 type Member struct {
 	*Function
@@ -21,6 +25,8 @@ type Member struct {
 	HasProcess bool
 	// ScaleInFlight is true while the outcome of a request to the orchestrator is unknown.
 	ScaleInFlight bool
+	// StartUnconfirmed is true if a request to start it got no response, and may have taken effect.
+	StartUnconfirmed bool
 	// Restarting is true while an operator replaces its replica.
 	Restarting bool
 	// FailsToStart is true if its replica crashes or cannot be created.
@@ -34,7 +40,7 @@ type Member struct {
 
 // isWanted reports whether the member has been asked to run, or may have been.
 func (m *Member) isWanted() bool {
-	return m.RequestedReplicas > 0 && !m.ExitedSuccessfully || m.ScaleInFlight || m.Restarting
+	return m.RequestedReplicas > 0 && !m.ExitedSuccessfully || m.ScaleInFlight || m.StartUnconfirmed || m.Restarting
 }
 
 func (m *Member) occupiesGroup() bool { return m.isWanted() || m.HasProcess }
@@ -51,6 +57,8 @@ type GroupLimits struct {
 	NoStart       bool
 	// NoStop is true while nothing may scale down. A holder is then not asked to yield.
 	NoStop bool
+	// DrainTimeout is how long the calls of a yielding holder's dependents may take, or 0 for no limit.
+	DrainTimeout time.Duration
 }
 
 // Groups decides which member of each exclusive group runs. The member that runs is the group's holder, and the
@@ -66,17 +74,18 @@ type group struct {
 	freeAt       time.Time            // no member starts earlier
 	waitingSince map[string]time.Time // for each member that has work and does not serve it
 	servedAt     map[string]time.Time // the last pass in which each member served; earlier wakes are fulfilled
+	// formerHolder left the group at leftAt while it held it, by being deleted or edited. It may still run.
+	formerHolder string
+	leftAt       time.Time
 }
 
 type turn struct {
-	holder     string    // empty if the group is free
-	readyAt    time.Time // when the holder was first seen ready, or zero
-	isYielding bool      // the holder has been told to stop
-	// drainsWhileBusy is true while the yielding holder gets no new calls although its idle check has not passed.
-	// resumedAt is when a drain last showed that it has work of its own.
-	drainsWhileBusy bool
-	resumedAt       time.Time
+	holder  string    // empty if the group is free
+	readyAt time.Time // when the holder was first seen ready, or zero
+	handover
 }
+
+func (t *turn) isYielding() bool { return t.phase != notYielding }
 
 // Plan advances all groups to the evaluator's time. It returns a Turn for each member and for each function that
 // depends on one. members must be sorted by name.
@@ -130,17 +139,19 @@ func (p *groupPass) plan(turns map[string]Turn) {
 	waiters := p.updateWaiters(holder)
 	var mayStart bool
 	var reevaluateAt time.Time
-	if holder == nil {
-		holder, reevaluateAt = p.grant(waiters)
-		mayStart = holder != nil
-	} else {
+	isBlocked := p.updateFormerHolder()
+	switch {
+	case holder != nil:
 		waiters = slices.DeleteFunc(waiters, func(m *Member) bool { return m == holder })
 		reevaluateAt = p.updateYield(holder, waiters)
-		if p.turn.isYielding {
-			reevaluateAt = p.updateBusyDrain(holder, waiters)
+		if p.turn.isYielding() {
+			reevaluateAt = p.advanceHandover(holder, waiters)
 		}
-		mayStart = holder.Restarting && !p.turn.isYielding && !p.limits.NoStart &&
+		mayStart = (holder.Restarting || holder.StartUnconfirmed) && !p.turn.isYielding() && !p.limits.NoStart &&
 			!slices.ContainsFunc(p.members, func(m *Member) bool { return m.HasProcess || m != holder && m.isWanted() })
+	case !isBlocked:
+		holder, reevaluateAt = p.grant(waiters)
+		mayStart = holder != nil
 	}
 	if !reevaluateAt.After(p.ev.now) {
 		reevaluateAt = time.Time{}
@@ -148,17 +159,19 @@ func (p *groupPass) plan(turns map[string]Turn) {
 	for _, m := range p.members {
 		t := Turn{group: m.Spec.Group.Name, reevaluateAt: reevaluateAt}
 		switch {
+		case holder == nil && isBlocked:
+			t.Holder, t.holderCannotStop = p.formerHolder, true
 		case holder == nil:
 		case m != holder:
 			t.Holder, t.holderCannotStop = holder.Name, !holder.canStop()
 			if m.isWanted() && m.canStop() { // something else has started it
 				t.yieldsTo = holder.Name
 			}
-		case p.turn.isYielding:
-			t.yieldsTo, t.drainsWhileBusy = waiters[0].Name, p.turn.drainsWhileBusy
-			t.HasUnfinishedWork = p.hasUnfinishedWork(m)
+		case p.turn.isYielding():
+			t.yieldsTo, t.handover = waiters[0].Name, p.turn.handover
+			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.AwaitingCallback > 0
 		default:
-			t.MayStart = mayStart
+			t.MayStart, t.repeatsStart = mayStart, m.StartUnconfirmed
 		}
 		turns[m.Name] = t
 	}
@@ -167,6 +180,9 @@ func (p *groupPass) plan(turns map[string]Turn) {
 // findHolder returns the member that holds the group, or nil, and begins or ends the turn accordingly. If several
 // members run, it prefers one that cannot be stopped, then one that is not stopping, then the previous holder.
 func (p *groupPass) findHolder() *Member {
+	if p.turn.holder != "" && !p.hasMember(p.turn.holder) {
+		p.formerHolder, p.leftAt = p.turn.holder, p.ev.now
+	}
 	var holder *Member
 	for _, m := range p.members {
 		if m.occupiesGroup() && (holder == nil || cmp.Or(
@@ -195,6 +211,23 @@ func (p *groupPass) findHolder() *Member {
 	return holder
 }
 
+func (p *groupPass) hasMember(name string) bool {
+	return slices.ContainsFunc(p.members, func(m *Member) bool { return m.Name == name })
+}
+
+// updateFormerHolder forgets a former holder once it can be presumed to have ended or to have left on purpose. It
+// reports whether that function still runs with invalid annotations, such as a mistyped group name.
+func (p *groupPass) updateFormerHolder() (isRunning bool) {
+	f := p.ev.byName[p.formerHolder]
+	switch {
+	case f != nil && f.HasInvalidConfig && f.RequestedReplicas+f.ExistingReplicas > 0:
+		return true
+	case f != nil || !p.ev.now.Before(p.leftAt.Add(removedHolderGrace)):
+		p.formerHolder = ""
+	}
+	return false
+}
+
 // compareBools orders false before true.
 func compareBools(a, b bool) int {
 	switch {
@@ -208,13 +241,11 @@ func compareBools(a, b bool) int {
 
 // updateWaiters records who waits, and returns the waiting members that could start now, longest wait first.
 func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
-	isGone := func(name string, _ time.Time) bool {
-		return !slices.ContainsFunc(p.members, func(m *Member) bool { return m.Name == name })
-	}
+	isGone := func(name string, _ time.Time) bool { return !p.hasMember(name) }
 	maps.DeleteFunc(p.waitingSince, isGone)
 	maps.DeleteFunc(p.servedAt, isGone)
 	for _, m := range p.members {
-		hasTurn := m == holder && m.isWanted() && (!p.turn.isYielding || m.HeldByIdleCheck)
+		hasTurn := m == holder && m.isWanted() && p.turn.phase <= awaitingIdle
 		if hasTurn && m.ReadyReplicas > 0 {
 			p.servedAt[m.Name] = p.ev.now
 		}
@@ -244,7 +275,11 @@ func (p *groupPass) wantsToStart(m *Member) bool {
 // grant begins the next turn in a free group and returns its holder. If nobody may start yet, it returns nil and
 // when to try again.
 func (p *groupPass) grant(waiters []*Member) (holder *Member, retryAt time.Time) {
-	if startAt := latestTime(p.freeAt, p.limits.NoStartBefore); p.limits.NoStart || p.ev.now.Before(startAt) {
+	startAt := latestTime(p.freeAt, p.limits.NoStartBefore)
+	if p.formerHolder != "" {
+		startAt = latestTime(startAt, p.leftAt.Add(removedHolderGrace))
+	}
+	if p.limits.NoStart || p.ev.now.Before(startAt) {
 		return nil, startAt
 	}
 	// Reasons other than waiting work, such as a schedule or a changed template, start a member only in a free
@@ -264,11 +299,10 @@ func (p *groupPass) grant(waiters []*Member) (holder *Member, retryAt time.Time)
 // updateYield decides whether the holder must stop for the waiters, and returns when time alone may change that.
 func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
 	if len(waiters) == 0 || !holder.canStop() {
-		p.turn.isYielding, p.turn.drainsWhileBusy = false, false
+		p.turn.handover = handover{}
 		return time.Time{}
 	}
-	hasBusyDependent := slices.ContainsFunc(p.dependents[holder.Name], func(f *Function) bool { return f.HeldByIdleCheck })
-	if p.turn.isYielding || p.limits.NoStop || hasBusyDependent {
+	if p.turn.isYielding() || p.limits.NoStop || holder.StartUnconfirmed {
 		return time.Time{}
 	}
 	var deadline time.Time
@@ -287,29 +321,8 @@ func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt
 	default: // stopping a start that is slower than MaxWait would keep the member from ever serving
 		return holder.UnreadySince.Add(holder.effectiveStartTimeout())
 	}
-	p.turn.isYielding = !now.Before(reevaluateAt)
-	return reevaluateAt
-}
-
-// updateBusyDrain decides whether a yielding holder is drained before its idle check passes, and returns when time
-// alone may change that. Calls alone can make a check report busy, so a holder that got calls during a maximum wait
-// is drained and asked again. If it is still busy, it serves for another maximum wait.
-func (p *groupPass) updateBusyDrain(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
-	if holder.Spec.IdleCheck == nil {
-		return time.Time{}
-	}
-	if holder.IsBusyAfterDrain {
-		p.turn.drainsWhileBusy, p.turn.resumedAt = false, p.ev.now
-	}
-	for _, m := range waiters {
-		since := latestTime(p.waitingSince[m.Name], p.turn.resumedAt)
-		deadline := since.Add(m.Spec.Group.MaxWait)
-		hadCalls := func(f *Function) bool { return f.LastObservedActivityAt.After(since) }
-		if p.ev.now.Before(deadline) {
-			reevaluateAt = earliest(reevaluateAt, deadline)
-		} else if slices.ContainsFunc(p.usersOf(holder), hadCalls) {
-			p.turn.drainsWhileBusy = true
-		}
+	if !now.Before(reevaluateAt) {
+		p.turn.phase = awaitingIdle
 	}
 	return reevaluateAt
 }
@@ -327,11 +340,6 @@ func (p *groupPass) hasWaitingWork(m *Member, wokenAfter time.Time) bool {
 // hasWork reports whether the holder has waiting or running work.
 func (p *groupPass) hasWork(holder *Member) bool {
 	return p.hasWaitingWork(holder, p.turn.readyAt) || slices.ContainsFunc(p.usersOf(holder), hasRunningWork)
-}
-
-// hasUnfinishedWork reports whether the holder has running work that its own drain cannot see.
-func (p *groupPass) hasUnfinishedWork(holder *Member) bool {
-	return holder.AsyncCalls.AwaitingCallback > 0 || slices.ContainsFunc(p.dependents[holder.Name], hasRunningWork)
 }
 
 func hasRunningWork(f *Function) bool {

@@ -120,8 +120,7 @@ func (s *groupSimulation) step(hasArrivals bool) error {
 // act carries out a decision, as the controller and the orchestrator would.
 func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	mustStop := d.Replicas < m.RequestedReplicas
-	hasShortCalls := slices.ContainsFunc(m.running, func(steps int) bool { return steps < simulatedDrainTimeout })
-	isBusy := m.busyFor > 0 || m.isBusyWithCalls && hasShortCalls
+	isBusy := m.isBusy()
 	m.HeldByIdleCheck = mustStop && isBusy && !d.DrainsBusyReplicas
 	m.hadOwnWork, m.isBusyAfterDrain = mustStop && (m.hadOwnWork || m.busyFor > 0), false
 	switch {
@@ -144,6 +143,12 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 		m.RequestedReplicas, m.ReadyReplicas, m.drainedFor, m.running, m.endsIn = 0, 0, 0, nil, m.stopSteps
 	}
 	return nil
+}
+
+// isBusy returns the result of the member's idle check.
+func (m *simulatedMember) isBusy() bool {
+	hasShortCalls := slices.ContainsFunc(m.running, func(steps int) bool { return steps < simulatedDrainTimeout })
+	return m.busyFor > 0 || m.isBusyWithCalls && hasShortCalls
 }
 
 // advance lets one second pass for the member's replica and calls.
@@ -172,6 +177,13 @@ func (m *simulatedMember) advance(now time.Time, random *rand.Rand) {
 		m.waited = nil
 	}
 	m.OpenCalls = decide.OpenCalls{InFlight: len(m.running), WaitingForReplica: len(m.waited)}
+	m.IdleStates = make([]decide.ReplicaIdleState, m.RequestedReplicas)
+	for i := range m.IdleStates {
+		m.IdleStates[i].Outcome = decide.IdlePassed
+		if m.isBusy() {
+			m.IdleStates[i].Outcome = decide.IdleBusy
+		}
+	}
 	if m.OpenCalls.Any() {
 		m.LastKnownActivityAt, m.LastObservedActivityAt = now, now
 	}

@@ -34,6 +34,8 @@ type IdleResult struct {
 // ReplicaIdleState is what the idle checks of one replica have shown so far.
 type ReplicaIdleState struct {
 	IdleResult
+	// CheckedAt is when the check that gave the result began.
+	CheckedAt time.Time
 	// FailingSince is when the current series of IdleFailed results began.
 	FailingSince time.Time
 	// WasReady is true if the replica has been ready since it started.

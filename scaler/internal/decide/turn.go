@@ -14,13 +14,18 @@ type Turn struct {
 	MayStart bool
 	// Holder names the member that keeps the function, or one of its dependencies, from running.
 	Holder string
-	// HasUnfinishedWork is true if the function is yielding, and async calls await their callback or functions that
-	// depend on it have calls in progress. It should run until those end or its drain times out.
-	HasUnfinishedWork bool
+	// AwaitsCallbacks is true if the function is yielding, and its async calls await their callback. It should run
+	// until those arrive or its drain times out.
+	AwaitsCallbacks bool
+	// ChecksIdle is true if the function's idle check must run even if no decision stops it, because it is a yielding
+	// holder or depends on one. A check that began before IdleCheckAfter must be repeated at once.
+	ChecksIdle     bool
+	IdleCheckAfter time.Time
 
-	group            string // empty if the function is not a member itself
-	yieldsTo         string // the member for which it must stop
-	drainsWhileBusy  bool
+	group            string   // empty if the function is not a member itself
+	yieldsTo         string   // the member for which it must stop
+	handover         handover // zero unless it is the holder
+	repeatsStart     bool
 	holderCannotStop bool
 	awaitedMembers   []string // dependencies that are yielding or not ready
 	reevaluateAt     time.Time
@@ -32,7 +37,12 @@ func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
 	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
 		!m.isStartOverdue(now)
-	if isAbsent || memberTurn.yieldsTo != "" && !m.HeldByIdleCheck {
+	if memberTurn.ChecksIdle {
+		t.ChecksIdle, t.IdleCheckAfter = true, memberTurn.handover.drainedAt
+	}
+	isLeaving := memberTurn.handover.phase > awaitingIdle ||
+		memberTurn.Holder != "" && memberTurn.yieldsTo != "" && !m.HeldByIdleCheck
+	if isAbsent || isLeaving {
 		t.awaitedMembers = append(t.awaitedMembers, m.Name)
 	}
 	return t
@@ -51,11 +61,17 @@ func (t Turn) Apply(f *Function, d *Decision) {
 	d.ReevaluateAt = earliest(d.ReevaluateAt, t.reevaluateAt)
 	group := "the exclusive group " + t.group
 	switch {
-	case t.MayStart && f.ExitedSuccessfully:
+	case t.MayStart && (f.ExitedSuccessfully || t.repeatsStart):
 		d.Replicas, d.Kind, d.Reason = 1, ScaleUp, "it is its turn in "+group
+	case t.handover.awaited != "" && t.handover.awaited != f.Name:
+		if d.Replicas > 0 {
+			d.Replicas, d.Kind = min(f.RequestedReplicas, 1), NoChange
+			d.Reason = t.handover.awaited + ", which depends on it, may still be working"
+			d.WhatWouldChangeIt = "hands over " + group + " to " + t.yieldsTo + " when " + t.handover.awaited + " is idle"
+		}
 	case t.yieldsTo != "":
 		d.Replicas, d.Kind, d.Reason = 0, IdleScaleDown, "it is handing over "+group+" to "+t.yieldsTo
-		d.WhatWouldChangeIt, d.DrainsBusyReplicas = "starts again on its next turn", t.drainsWhileBusy
+		d.WhatWouldChangeIt, d.DrainsBusyReplicas = "starts again on its next turn", t.handover.drainsWhileBusy
 	case f.RequestedReplicas == 0 && d.Replicas > 0 && !t.MayStart:
 		d.Replicas, d.Kind = 0, NoChange
 		d.Reason, d.WhatWouldChangeIt = "it is waiting for "+group+" to become free", "starts when its turn comes"

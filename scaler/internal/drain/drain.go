@@ -86,6 +86,8 @@ type Input struct {
 	// NeedsIdleCheck is true if a victim may stop only after passing an idle check that began after its last call
 	// ended. Timeout does not limit that wait.
 	NeedsIdleCheck bool
+	// AwaitsCallbacks is true if async calls that await their callback count as open calls on every victim.
+	AwaitsCallbacks bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
 	// Timeout is how long to wait for open calls before stopping victims anyway. Zero means no limit.
@@ -240,9 +242,12 @@ func findReplica(replicas []Replica, v Victim) *Replica {
 	return nil
 }
 
-// blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain. It
-// returns "" if there is none.
+// blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain, or
+// the callbacks that are awaited. It returns "" if there is neither.
 func blockingEdge(victim Victim, publishedVersion Version, in Input) string {
+	if in.AwaitsCallbacks {
+		return "the callbacks of async calls"
+	}
 	for _, edge := range in.LiveEdges {
 		report := in.EdgeReport(edge, victim)
 		switch {

@@ -144,6 +144,8 @@ type Replica struct {
 	PortReason     string
 	Phase          Phase
 	NotReadyReason string // for users; empty if there is none
+	// FailsToStart is true if the last attempt to start it failed, as when its image cannot be pulled.
+	FailsToStart bool
 	// HasEnded is true for a replica that is still listed although all its processes have exited permanently.
 	HasEnded bool
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if

@@ -27,7 +27,7 @@ func (v *Snapshot) checkGroups() {
 	slices.Sort(v.GroupMembers)
 	for name, f := range v.Functions {
 		var problems []string
-		if _, err := function.NeededMembers(name, v.lookupSpec); err != nil {
+		if _, _, err := function.NeededMember(name, v.lookupSpec); err != nil {
 			problems = append(problems, err.Error())
 		}
 		if f.Spec.Group != nil && f.ExternalAutoscaler != "" && !f.ExternallyManaged {
@@ -43,13 +43,13 @@ func (v *Snapshot) checkGroups() {
 }
 
 // CheckDependencies returns an error if the named functions can never be ready together, because they need two
-// members of one exclusive group.
+// members of exclusive groups.
 func (v *Snapshot) CheckDependencies(names []string) error {
 	if len(v.GroupMembers) == 0 {
 		return nil
 	}
 	const dependent = "" // no function has this name
-	_, err := function.NeededMembers(dependent, func(name string) (string, *function.Specification) {
+	_, _, err := function.NeededMember(dependent, func(name string) (string, *function.Specification) {
 		if name == dependent {
 			return "", &function.Specification{DependsOn: names}
 		}

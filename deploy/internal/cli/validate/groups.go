@@ -9,7 +9,7 @@ type declaration struct {
 	spec *function.Specification
 }
 
-// checkGroupDependencies reports the functions that need two members of one exclusive group. It skips names that
+// checkGroupDependencies reports the functions that need two members of exclusive groups. It skips names that
 // the file declares more than once, because those may be in different namespaces.
 func (r *Report) checkGroupDependencies() {
 	specs := map[string]*function.Specification{}
@@ -22,7 +22,7 @@ func (r *Report) checkGroupDependencies() {
 	}
 	lookup := func(name string) (string, *function.Specification) { return "", specs[name] }
 	for _, d := range r.declarations {
-		if _, err := function.NeededMembers(d.name, lookup); err != nil {
+		if _, _, err := function.NeededMember(d.name, lookup); err != nil {
 			r.Findings = append(r.Findings, Finding{Line: d.line, Name: d.name, IsError: true, Text: err.Error()})
 		}
 	}

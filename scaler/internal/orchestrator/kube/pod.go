@@ -59,6 +59,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 		r.ReadinessProbe, r.StartupProbe = edgeProbes(target.container, status, target.port)
 	}
 	r.Phase, r.NotReadyReason, r.Unschedulable = podPhase(pod, status, r.WasReady)
+	r.FailsToStart = r.Phase == orchestrator.Pending && stuckReason(pod) != ""
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}

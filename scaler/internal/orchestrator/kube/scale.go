@@ -25,11 +25,36 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (
 	if d.recordEpochAndReportStale(request.Epoch) {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
+	if request.Replicas == 0 {
+		if err := d.refreshIfAsleep(ctx, request.Function); err != nil {
+			return orchestrator.ScaleResult{}, err
+		}
+	}
 	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
 		orchestrator.Workload, *workloadObject,
 	) int {
 		return request.Replicas
 	})
+}
+
+// refreshIfAsleep reads a function from the API server if the cache shows it at zero replicas. A request that
+// changes nothing confirms that a member of an exclusive group is asleep, which a lagging watch cannot tell.
+func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
+	_, o, err := d.lookupFunction(function)
+	if err != nil {
+		return fmt.Errorf("scale %s: %w", function, err)
+	}
+	if o.replicas > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	current, err := d.fetchObject(ctx, o.workloadRef)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", function, d.classifyScaleError(err, o))
+	}
+	d.cacheAndPublish(current)
+	return nil
 }
 
 // recordEpochAndReportStale records epoch, the fencing token of the requesting leader, and reports whether it

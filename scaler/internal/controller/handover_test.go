@@ -1,0 +1,144 @@
+package controller_test
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+// runWithDependent runs body while the member a and its dependent ui are awake, and the member b sleeps. All have
+// an idle check. dependsOn lists the dependencies of a.
+func runWithDependent(t *testing.T, dependsOn string, body func(*fixture, *scriptedChecker)) {
+	t.Helper()
+	const group, depends, idleTimeout = "SlimFaas/ExclusiveGroup", "SlimFaas/DependsOn",
+		"SlimFaas/TimeoutSecondBeforeSetReplicasMin"
+	runWithChecker(t, func(fx *fixture) {
+		fx.addCheckedFunction("a", 1, map[string]string{group: "gpu0", idleTimeout: "1h", depends: dependsOn})
+		fx.addCheckedFunction("b", 0, map[string]string{group: "gpu0", idleTimeout: "1h"})
+		fx.addCheckedFunction("ui", 1, map[string]string{depends: "a", idleTimeout: "1h"})
+	}, body)
+}
+
+// holdsCalls returns a condition that is true while new calls to the function wait for a dependency.
+func (fx *fixture) holdsCalls(name string) func() bool {
+	return func() bool { return len(fx.lastRecord(name).GetAwaited()) > 0 }
+}
+
+func TestBusyDependentKeepsHolder(t *testing.T) {
+	for name, dependsOn := range map[string]string{"chain": "", "cycle": "ui"} {
+		t.Run(name, func(t *testing.T) {
+			runWithDependent(t, dependsOn, func(fx *fixture, checker *scriptedChecker) {
+				checker.set(decide.IdleBusy, "ui-0")
+				fx.edges[0].addWaitingCalls("b", 1)
+				fx.assertNever("a or ui is disturbed", 5*time.Minute, func() bool {
+					return !fx.isReady("a")() || fx.holdsCalls("ui")()
+				})
+				if reason := fx.explain("a").Reason; !strings.Contains(reason, "ui, which depends on it, may still be") {
+					t.Errorf("reason: %s", reason)
+				}
+				checker.set(decide.IdlePassed, "ui-0")
+				fx.waitUntil("b is ready", 6*time.Second, fx.isReady("b"))
+			})
+		})
+	}
+}
+
+func TestHolderServesUntilCallsOfDependentHaveEnded(t *testing.T) {
+	runWithDependent(t, "", func(fx *fixture, _ *scriptedChecker) {
+		fx.edges[0].addCalls("ui", "ui-0", 1)
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.waitUntil("new calls to ui wait", 21*time.Second, fx.holdsCalls("ui"))
+		fx.expectRecordStays("a", "1 READY", 29*time.Second)
+		fx.waitUntil("b is ready after the drain timeout", 2*time.Second, fx.isReady("b"))
+	})
+}
+
+func TestWorkStartedByLastCallOfDependentKeepsHolder(t *testing.T) {
+	for _, replica := range []string{"a-0", "ui-0"} {
+		t.Run(replica, func(t *testing.T) {
+			runWithDependent(t, "", func(fx *fixture, checker *scriptedChecker) {
+				fx.edges[0].addCalls("ui", "ui-0", 1)
+				fx.edges[0].addWaitingCalls("b", 1)
+				fx.waitUntil("new calls to ui wait", 21*time.Second, fx.holdsCalls("ui"))
+				fx.sleep(2 * time.Second) // between two periodic checks
+				checker.set(decide.IdleBusy, replica)
+				fx.edges[0].addCalls("ui", "ui-0", -1)
+				fx.assertNever("a stops", time.Minute, func() bool { return !fx.isRequested("a")() })
+				if fx.holdsCalls("ui")() || !fx.isReady("a")() {
+					t.Errorf("calls still wait: %v, %v", fx.lastRecord("ui"), fx.lastRecord("a"))
+				}
+				checker.set(decide.IdlePassed, replica)
+				fx.waitUntil("b is ready", 6*time.Second, fx.isReady("b"))
+			})
+		})
+	}
+}
+
+func TestNextMemberWaitsAfterHolderIsDeleted(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		fx.call("a")
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.orchestrator.RemoveFunction("a")
+		fx.assertNever("b starts", 29*time.Second, fx.isRequested("b"))
+		fx.waitUntil("b starts", 2*time.Second, fx.isRequested("b"))
+	})
+}
+
+func TestHolderWithMistypedGroupKeepsIt(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		setGroup := func(name string) {
+			fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) {
+				w.Annotations = map[string]string{"SlimFaas/Function": "true", "SlimFaas/ExclusiveGroup": name}
+			})
+		}
+		fx.call("a")
+		setGroup("GPU 0")
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.assertNever("b starts", 2*time.Minute, fx.isRequested("b"))
+		if warnings := strings.Join(fx.explain("b").Warnings, "\n"); !strings.Contains(warnings, "cannot stop a") {
+			t.Errorf("warnings: %s", warnings)
+		}
+		setGroup("gpu0")
+		fx.waitUntil("b starts", 11*time.Second, fx.isRequested("b"))
+	})
+}
+
+func TestUnansweredStartKeepsTheGroup(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		var hasFailed atomic.Bool
+		fx.orchestrator.SetFailHook(func(request string, _ bool) error {
+			if request == "scale a" && !hasFailed.Swap(true) {
+				return orchestrator.ErrUnreachable
+			}
+			return nil
+		})
+		fx.edges[0].addWaitingCalls("a", 1)
+		fx.waitUntil("the start of a fails", time.Second, hasFailed.Load)
+		fx.edges[0].addWaitingCalls("a", -1)
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.waitUntil("b starts", time.Minute, fx.isRequested("b"))
+		// Only repeating the request makes its outcome certain.
+		want := []string{"scale a 1 []", "scale a 0 [a-0]", "scale b 1 []"}
+		if got := fx.orchestrator.RequestLog(); !slices.Equal(got, want) {
+			t.Errorf("requests: %q", got)
+		}
+	})
+}
+
+func TestMemberThatCannotStartGivesWay(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) {
+			w.DesiredReplicas, w.Replicas = 1, []orchestrator.Replica{{
+				Name: "a-0", Phase: orchestrator.Pending, FailsToStart: true, NotReadyReason: "ImagePullBackOff",
+			}}
+		})
+		fx.edges[0].addWaitingCalls("a", 1)
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.waitUntil("b starts", 23*time.Second, fx.isRequested("b"))
+	})
+}

@@ -1,0 +1,108 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// handoverPhase is how far a holder has got in giving up its group.
+type handoverPhase int
+
+const (
+	// notYielding means that the holder's turn goes on.
+	notYielding handoverPhase = iota
+	// awaitingIdle means that the turn is over, but an idle check of the holder or of a dependent has not passed.
+	// Both still take calls.
+	awaitingIdle
+	// drainingDependents means that new calls to the dependents wait. The holder still takes calls, because the
+	// dependents may need it to finish theirs.
+	drainingDependents
+	// stoppingHolder means that the holder is drained and stopped.
+	stoppingHolder
+)
+
+// handover is the state of the end of a turn.
+type handover struct {
+	phase handoverPhase
+	// drainsWhileBusy is true if the drains go ahead although an idle check reports work.
+	drainsWhileBusy bool
+	resumedAt       time.Time // when a drain last showed that there is work besides the calls
+	drainStartedAt  time.Time // when drainingDependents began
+	drainedAt       time.Time // when the dependents' calls ended or timed out, or zero
+	awaited         string    // the function whose calls or idle check the handover waits for, or empty
+}
+
+// advanceHandover moves a yielding holder through the phases, and returns when time alone may change the phase.
+func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
+	h, dependents := &p.turn.handover, p.dependents[holder.Name]
+	switch {
+	case !holder.isWanted():
+		h.phase, h.awaited = stoppingHolder, ""
+		return time.Time{}
+	case holder.ScaleInFlight && h.phase == stoppingHolder: // it is too late to go back
+		return time.Time{}
+	}
+	_, isDependentBusy := p.findUnpassedCheck(dependents, h.drainedAt)
+	if holder.IsBusyAfterDrain || !h.drainedAt.IsZero() && isDependentBusy {
+		*h = handover{phase: awaitingIdle, resumedAt: p.ev.now}
+	}
+	reevaluateAt = p.updateBusyDrain(holder, waiters)
+	h.awaited, _ = p.findUnpassedCheck(p.usersOf(holder), time.Time{})
+	if h.awaited != "" && !h.drainsWhileBusy {
+		h.phase, h.drainedAt = awaitingIdle, time.Time{}
+		return reevaluateAt
+	}
+	if h.phase == awaitingIdle {
+		h.drainStartedAt = p.ev.now
+	}
+	h.phase = drainingDependents
+	var deadline time.Time
+	if p.limits.DrainTimeout > 0 {
+		deadline = h.drainStartedAt.Add(p.limits.DrainTimeout)
+	}
+	if i := slices.IndexFunc(dependents, hasRunningWork); i >= 0 && (deadline.IsZero() || p.ev.now.Before(deadline)) {
+		h.awaited, h.drainedAt = dependents[i].Name, time.Time{}
+		return deadline
+	}
+	h.drainedAt = cmp.Or(h.drainedAt, p.ev.now)
+	h.awaited, _ = p.findUnpassedCheck(dependents, h.drainedAt) // their last calls may have started work
+	if h.awaited == "" {
+		h.phase = stoppingHolder
+	}
+	return time.Time{}
+}
+
+// findUnpassedCheck returns the name of a function with a replica that has not passed an idle check begun at or
+// after since, or "". isBusy is true if such a check has a result that keeps a replica.
+func (p *groupPass) findUnpassedCheck(functions []*Function, since time.Time) (name string, isBusy bool) {
+	for _, f := range functions {
+		for _, state := range f.IdleStates {
+			switch {
+			case state.Outcome == IdlePending || state.CheckedAt.Before(since):
+				name = cmp.Or(name, f.Name)
+			case !state.MayStop(p.ev.now, f.Spec.IdleCheck):
+				return f.Name, true
+			}
+		}
+	}
+	return name, false
+}
+
+// updateBusyDrain decides whether the drains begin before the idle checks pass, and returns when time alone may
+// change that. Calls alone can make a check report busy, so a holder that had calls during a maximum wait is drained
+// and asked again. If it is still busy, it serves for another maximum wait.
+func (p *groupPass) updateBusyDrain(holder *Member, waiters []*Member) (reevaluateAt time.Time) {
+	h := &p.turn.handover
+	for _, m := range waiters {
+		since := latestTime(p.waitingSince[m.Name], h.resumedAt)
+		deadline := since.Add(m.Spec.Group.MaxWait)
+		hadCalls := func(f *Function) bool { return f.LastObservedActivityAt.After(since) }
+		if p.ev.now.Before(deadline) {
+			reevaluateAt = earliest(reevaluateAt, deadline)
+		} else if slices.ContainsFunc(p.usersOf(holder), hadCalls) {
+			h.drainsWhileBusy = true
+		}
+	}
+	return reevaluateAt
+}
