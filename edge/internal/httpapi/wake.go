@@ -43,7 +43,10 @@ func (a *API) HandleWake(
 	})
 	a.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *RequestInfo) {
 		for _, f := range a.Functions.All() {
-			startWake(f)
+			// Members of an exclusive group cannot all run, and would displace each other.
+			if f.Spec().Group == nil && f.GroupHolder() == "" {
+				startWake(f)
+			}
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})

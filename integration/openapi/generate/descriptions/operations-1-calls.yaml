@@ -35,7 +35,9 @@ sections:
   - route: POST,GET /wake-functions
     id: wakeAllFunctions
     summary: Wake all functions
-    text: Starts every sleeping function, and responds without waiting for them.
+    text: >-
+      Starts every sleeping function, and responds without waiting for them. It skips the members of exclusive groups,
+      and the functions that wait for another member's turn to end.
     responses:
       204: {text: The functions are awake or starting.}
 
