@@ -73,7 +73,10 @@ func TestIdleCheckLetsBackgroundWorkFinish(t *testing.T) {
 	if shown := cli.Run("explain endless --json", 0, "IdleCheck") + c.Log("scaler-0"); strings.Contains(shown, "s3cret") {
 		t.Errorf("a header value is shown: %s", shown)
 	}
-	cli.Run("sleep endless --force", 0, "")
+	c.Eventually(timeout, "--force stops it", func() error { // repeated, because it skips the check only for a while
+		cli.Run("sleep endless --force", 0, "")
+		return harness.AsleepCondition(c, "endless")()
+	})
 	c.Eventually(timeout, "a port of another program is refused",
 		expectText("belongs to another program", command("explain foreign")))
 

@@ -172,6 +172,16 @@ func TestConcurrentCallsForTwoMembersAreServedTogether(t *testing.T) {
 	stream, err := http.Get(c.URL(0) + "/function/llm/?stream=100000&every=100")
 	harness.Must(t, err)
 	defer stream.Body.Close()
+	callMember(t, c, 0, "speech", "")
+}
+
+func TestTimedOutCallerIsToldTheHolder(t *testing.T) {
+	harness.LimitedParallel(t)
+	group := map[string]string{"ExclusiveGroup": "gpu0", "ExclusiveMinStay": "1h"}
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(
+		harness.Function{Name: "llm", Annotations: group}, harness.Function{Name: "speech", Annotations: group},
+	)})
+	callMember(t, c, 0, "llm", "")
 	c.Eventually(time.Minute, "the 503 names the holder", func() error {
 		status, body, err := c.Do(0, http.MethodGet, "/function/speech/", http.Header{"Prefer": {"wait=0"}}, nil)
 		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "which llm holds") {
@@ -179,7 +189,6 @@ func TestConcurrentCallsForTwoMembersAreServedTogether(t *testing.T) {
 		}
 		return nil
 	})
-	callMember(t, c, 0, "speech", "")
 }
 
 func TestJobThatNeedsTwoMembersIsReported(t *testing.T) {
@@ -233,4 +242,7 @@ func BenchmarkGroupSwitch(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(testkit.Percentile(overheads, 50).Seconds()*1000, "median-overhead-ms")
 	b.ReportMetric(testkit.Percentile(overheads, 95).Seconds()*1000, "p95-overhead-ms")
+	if median := testkit.Percentile(overheads, 50); median > 100*time.Millisecond {
+		b.Errorf("a switch costs %v more than the stop and the start, but the threshold is 100 ms", median)
+	}
 }
