@@ -86,7 +86,8 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, buffer
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}
-			if err == nil && remainingBytes != 0 && bufferedBytes() == 0 {
+			// A read returns all chunks that have arrived. What is still buffered may be only chunk framing.
+			if err == nil && remainingBytes != 0 && (len(resp.TransferEncoding) > 0 || bufferedBytes() == 0) {
 				if err := flush(w); err != nil {
 					return err
 				}

@@ -18,6 +18,9 @@ const (
 	maxBufferedBodyStartBytes = 2 << 10
 	// writeBufferSize is the size of the buffer in which a response is assembled, in bytes.
 	writeBufferSize = 4 << 10
+	// maxPendingBytes is how far that buffer grows, so that a body is sent in one write with the header and the
+	// chunk framing around it. It is the size of a TLS record.
+	maxPendingBytes = 16 << 10
 )
 
 var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
@@ -302,16 +305,31 @@ func (w *Answer) writeBody(p []byte) {
 	if w.chunked {
 		w.pendingOutput = append(strconv.AppendInt(w.pendingOutput, int64(len(p)), 16), "\r\n"...)
 	}
-	if len(w.pendingOutput)+len(p) <= writeBufferSize {
-		w.pendingOutput = append(w.pendingOutput, p...)
-	} else if w.err == nil {
-		pieces := net.Buffers{w.pendingOutput, p}
-		_, w.err = pieces.WriteTo(w.conn)
-		w.pendingOutput = w.pendingOutput[:0]
+	if len(w.pendingOutput)+len(p) > maxPendingBytes {
+		w.writeThrough(p)
+		return
 	}
+	w.pendingOutput = append(w.pendingOutput, p...)
 	if w.chunked {
 		w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 	}
+}
+
+// writeThrough sends the buffered output and p, followed by the end of the chunk if the response is chunked. On a
+// socket that takes one system call.
+func (w *Answer) writeThrough(p []byte) {
+	pieces := make(net.Buffers, 0, 3)
+	if len(w.pendingOutput) > 0 {
+		pieces = append(pieces, w.pendingOutput)
+	}
+	pieces = append(pieces, p)
+	if w.chunked {
+		pieces = append(pieces, []byte("\r\n"))
+	}
+	if w.err == nil {
+		_, w.err = pieces.WriteTo(w.conn)
+	}
+	w.pendingOutput = w.pendingOutput[:0]
 }
 
 // flush sends the buffered output.
@@ -375,7 +393,7 @@ var errResponseEnded = errors.New("response has already ended")
 // Drop abandons the response and releases its buffer. Later writes are discarded.
 func (w *Answer) Drop() {
 	// A buffer that has grown far beyond its initial size is left to the garbage collector.
-	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 4*writeBufferSize {
+	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 2*maxPendingBytes {
 		*w.pooledBuffer = w.pendingOutput[:0]
 		writeBuffers.Put(w.pooledBuffer)
 	}
