@@ -24,8 +24,9 @@ import (
 // detached: its socket is taken out of Go's network poller and served by an EventLoop.
 type conn struct {
 	*net.TCPConn
-	remoteAddr net.Addr // saved because a detached socket that was reset no longer knows its peer
-	tag        any      // see Server.Adopt
+	remoteAddr net.Addr   // saved because a detached socket that was reset no longer knows its peer
+	tag        any        // see Server.Adopt
+	tls        *tlsStream // nil unless the fast path has accepted a TLS connection
 
 	bytesRead        atomic.Int64 // total since this conn was created
 	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle
@@ -88,13 +89,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.servedOnFastPath = false
 	}
 	if len(c.readAhead) > 0 {
-		n := copy(p, c.readAhead)
-		c.readAhead = c.readAhead[n:]
-		if len(c.readAhead) == 0 {
-			c.readAhead = nil // release the buffer
-			c.awaitsNetHTTPRead.Store(false)
-		}
-		return n, nil
+		return c.takeReadAhead(&c.readAhead, p), nil
 	}
 	n, err := c.TCPConn.Read(p)
 	c.bytesRead.Add(int64(n))
@@ -108,6 +103,17 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.onReadError(err)
 	}
 	return n, err
+}
+
+// takeReadAhead moves bytes from readAhead, which belongs to c or its TLS stream, to p.
+func (c *conn) takeReadAhead(readAhead *[]byte, p []byte) int {
+	n := copy(p, *readAhead)
+	*readAhead = (*readAhead)[n:]
+	if len(*readAhead) == 0 {
+		*readAhead = nil // release the buffer
+		c.awaitsNetHTTPRead.Store(false)
+	}
+	return n
 }
 
 // RemoteAddr implements net.Conn.

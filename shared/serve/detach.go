@@ -23,7 +23,7 @@ type EventLoop interface {
 // MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
 // the event loop after the response.
 func MarkDetachable(r *http.Request) {
-	if c := requestConn(r); c != nil && c.onFastPath.Load() {
+	if c := requestConn(r); c != nil && c.onFastPath.Load() && c.tls == nil {
 		c.detachable = true
 	}
 }

@@ -3,6 +3,7 @@ package serve
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -26,6 +27,7 @@ const FastPathBufferSize = 4 << 10
 type fastPath struct {
 	*drainingListener
 	server           *Server
+	tlsConfig        *tls.Config       // nil without TLS
 	baseCtx          context.Context   // parent of all request contexts
 	handovers        chan acceptResult // what Accept returns to net/http
 	handoversStopped chan struct{}     // closed by stopHandovers
@@ -45,8 +47,9 @@ type acceptResult struct {
 func newFastPath(s *Server) *fastPath {
 	p := &fastPath{
 		drainingListener: s.listener, server: s, baseCtx: s.baseCtx, handovers: make(chan acceptResult),
-		handoversStopped: make(chan struct{}),
+		handoversStopped: make(chan struct{}), tlsConfig: s.options.fastPathTLSConfig(),
 	}
+	s.httpServer.TLSConfig = p.tlsConfig.Clone() // Serve sets up HTTP/2 only if this offers it
 	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
 	p.acceptGoroutine.Go(p.acceptFromListener)
 	if s.options.AdoptsConns {
@@ -79,6 +82,9 @@ func (p *fastPath) acceptLoop(listener net.Listener) {
 			}
 		default:
 			tracked := c.(*conn) // both listeners return only this type
+			if p.tlsConfig != nil && listener != p.server.adopted {
+				tracked.tls = &tlsStream{Conn: tls.Server(tracked, p.tlsConfig), socket: tracked}
+			}
 			p.server.conns.setState(tracked, http.StateNew)
 			p.connGoroutines.Go(func() { p.serve(tracked, nil) })
 		}
@@ -107,15 +113,19 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 			p.server.httpServer.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), panicValue, debug.Stack())
 		}
 		if !handedOver {
-			_ = c.Close()
+			_ = c.stream().Close()
 			p.server.conns.setState(c, http.StateClosed)
 		}
 	}()
+	if c.tls != nil && !c.tls.handshake(p.baseCtx) {
+		handedOver = p.sendToNetHTTP(c.tls.Conn, nil)
+		return
+	}
 	c.onFastPath.Store(true)
 	if !c.servedOnFastPath {
 		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the read
 	}
-	ctx := p.server.httpServer.ConnContext(p.baseCtx, c)
+	ctx := p.server.httpServer.ConnContext(p.baseCtx, c.stream())
 	if finishRequest != nil {
 		if !finishRequest(ctx, c) {
 			return
@@ -137,7 +147,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		}
 	}()
 	for buffer := *pooled; ; {
-		n, err := c.Read(buffer)
+		n, err := c.stream().Read(buffer)
 		if err != nil {
 			return false
 		}
@@ -162,7 +172,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			c.servedOnFastPath = true
 			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
 		}
-		r.RemoteAddr = remoteAddr
+		r.RemoteAddr, r.TLS = remoteAddr, c.tlsState()
 		bufferSharedWithHandler, c.detachable = true, false
 		c.crlfSkipper = crlfSkipperAfter(r.Method)
 		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
@@ -211,7 +221,8 @@ func (c *conn) readMore(input []byte, size int, timeout time.Duration) []byte {
 	if c.SetReadDeadline(time.Now().Add(timeout)) != nil {
 		return input
 	}
-	n, _ := io.ReadAtLeast(c, input[len(input):cap(input)], size-len(input)) // the next read repeats any error
+	// The next read repeats any error.
+	n, _ := io.ReadAtLeast(c.stream(), input[len(input):cap(input)], size-len(input))
 	_ = c.SetReadDeadline(time.Time{})
 	return input[:len(input)+n]
 }
@@ -242,7 +253,7 @@ func (p *fastPath) serveRequest(
 	c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc,
 ) (reusable bool) {
 	defer reqCtx.finish()
-	w := http1.NewResponseWriter(c, &p.draining)
+	w := http1.NewResponseWriter(c.stream(), &p.draining)
 	w.RespondTo(r)
 	completed := false
 	defer func() {
@@ -259,10 +270,15 @@ func (p *fastPath) serveRequest(
 // shutting down and handovers have stopped.
 func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 	c.onFastPath.Store(false)
-	c.readAhead = bytes.Clone(readAhead) // the buffer may be reused
+	readAhead = bytes.Clone(readAhead) // the buffer may be reused
+	if c.tls != nil {
+		c.tls.readAhead = append(readAhead, c.tls.readAhead...) // a Watch may have read further
+	} else {
+		c.readAhead = readAhead
+	}
 	c.awaitsNetHTTPRead.Store(true)
 	p.server.conns.setState(c, http.StateNew)
-	return p.sendToNetHTTP(c, nil)
+	return p.sendToNetHTTP(c.stream(), nil)
 }
 
 // recallDetached takes all connections back from the event loop.

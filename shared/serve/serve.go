@@ -72,11 +72,11 @@ type Options struct {
 	Unlimited     func(netip.Addr) bool
 	// Plain enables the fast path, which serves simple ("plain") HTTP/1.1 requests at less than half the cost
 	// of net/http's server. Nearly all requests are simple; a connection is handed over to net/http at its
-	// first one that is not. The name does not mean plaintext, although Plain is ignored if TLS is set.
+	// first one that is not. The name does not mean plaintext: the fast path also serves TLS.
 	Plain bool
 	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
 	// MarkDetachable. To "park" a connection is to detach it from its goroutine and move it there. The server
-	// takes the connections back when it shuts down.
+	// takes the connections back when it shuts down. TLS connections are never parked.
 	Parking EventLoop
 	// TLS, if set, makes the server accept only TLS connections.
 	TLS *tls.Config
@@ -199,13 +199,13 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	serveResult := make(chan error, 1)
 	var fast *fastPath
 	switch {
-	case s.options.TLS != nil:
-		go func() { serveResult <- s.httpServer.ServeTLS(s.listener, "", "") }()
 	case s.options.Plain:
 		fast = newFastPath(s)
 		defer fast.stopHandovers()
 		defer fast.recallDetached()
 		go func() { serveResult <- s.httpServer.Serve(fast) }()
+	case s.options.TLS != nil:
+		go func() { serveResult <- s.httpServer.ServeTLS(s.listener, "", "") }()
 	default:
 		go func() { serveResult <- s.httpServer.Serve(s.listener) }()
 	}

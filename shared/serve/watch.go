@@ -39,15 +39,16 @@ const (
 )
 
 // Start watches the client of r. It returns false and watches nothing if the request cannot be watched: it
-// uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. It
-// also returns false if the connection already has a Watch. A stopped Watch may be started again.
+// uses HTTP/2, uses TLS outside the fast path, is an upgrade, has a body that is still to be read, or was not
+// received by a Server. It also returns false if the connection already has a Watch. A stopped Watch may be
+// started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	// BodyOf returns nil unless the whole body is already buffered in memory.
-	if r.ProtoMajor != 1 || r.TLS != nil || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
+	if r.ProtoMajor != 1 || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
 		return false
 	}
 	c := requestConn(r)
-	if c == nil {
+	if c == nil || r.TLS != nil && !c.onFastPath.Load() {
 		return false
 	}
 	w.conn, w.closer = c, closer
@@ -122,7 +123,7 @@ func (c *conn) onReadError(err error) {
 // IgnoreDisconnect saves the cost of watching the connection during r. The request's context is then not
 // canceled if the client disconnects. Use it only in handlers that block for a few seconds at most.
 func IgnoreDisconnect(r *http.Request) {
-	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && r.TLS == nil {
+	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && (r.TLS == nil || c.onFastPath.Load()) {
 		c.ignoreDisconnect.Store(true)
 	}
 }
@@ -154,6 +155,12 @@ func (w *Watch) advanceAfterScan() (startPolling bool) {
 // or Stop is called.
 func (w *Watch) pollForDisconnect() {
 	defer close(w.pollDone)
+	if w.conn.tls != nil {
+		if err := w.conn.tls.awaitInput(); err != nil {
+			w.conn.onReadError(err)
+		}
+		return
+	}
 	raw, err := w.conn.SyscallConn()
 	if err != nil {
 		return // cannot happen for a TCP connection

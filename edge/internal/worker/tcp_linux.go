@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"crypto/tls"
 	"net"
 	"syscall"
 
@@ -30,7 +29,7 @@ func isPeerUnreachable(c net.Conn) (unreachable bool) {
 
 // withSocketFD calls f with the file descriptor of c, unless c has none or is closed.
 func withSocketFD(c net.Conn, f func(fd int)) {
-	if tlsConn, ok := c.(*tls.Conn); ok {
+	if tlsConn, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = tlsConn.NetConn()
 	}
 	tcp, ok := c.(syscall.Conn)

@@ -1,0 +1,104 @@
+package serve
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"slices"
+	"time"
+)
+
+// The ALPN names of the protocols that a Server speaks.
+const (
+	alpnHTTP1 = "http/1.1"
+	alpnHTTP2 = "h2"
+)
+
+// tlsStream is the plaintext of a TLS connection on the fast path. net/http takes it over like any other
+// net.Conn, and gets Request.TLS from its ConnectionState method.
+type tlsStream struct {
+	*tls.Conn
+	socket    *conn
+	state     *tls.ConnectionState // nil until the handshake has succeeded
+	readAhead []byte               // decrypted already, and returned by the next reads
+}
+
+// fastPathTLSConfig returns the TLS configuration with the protocols that http.Server.ServeTLS would offer. It
+// returns nil for a server without TLS.
+func (o *Options) fastPathTLSConfig() *tls.Config {
+	if o.TLS == nil {
+		return nil
+	}
+	config := o.TLS.Clone()
+	config.NextProtos = slices.DeleteFunc(slices.Clone(config.NextProtos), func(protocol string) bool {
+		return protocol == alpnHTTP1 || protocol == alpnHTTP2
+	})
+	if !o.HTTP1Only {
+		config.NextProtos = append(config.NextProtos, alpnHTTP2)
+	}
+	config.NextProtos = append(config.NextProtos, alpnHTTP1)
+	return config
+}
+
+// stream returns the connection on which HTTP is spoken: c itself, or the TLS connection on top of it.
+func (c *conn) stream() net.Conn {
+	if c.tls != nil {
+		return c.tls
+	}
+	return c
+}
+
+// tlsState returns the value of Request.TLS for the fast path's requests.
+func (c *conn) tlsState() *tls.ConnectionState {
+	if c.tls != nil {
+		return c.tls.state
+	}
+	return nil
+}
+
+// handshake performs the TLS handshake, and reports whether the client speaks HTTP/1. If not, net/http must get
+// s.Conn. It then serves HTTP/2, or reports the failed handshake, whose error crypto/tls repeats.
+func (s *tlsStream) handshake(ctx context.Context) (isHTTP1 bool) {
+	_ = s.SetDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the handshake
+	err := s.HandshakeContext(ctx)
+	_ = s.SetDeadline(time.Time{})
+	if err != nil {
+		return false
+	}
+	state := s.ConnectionState()
+	s.state = &state
+	return state.NegotiatedProtocol == "" || state.NegotiatedProtocol == alpnHTTP1
+}
+
+// Read implements net.Conn.
+func (s *tlsStream) Read(p []byte) (int, error) {
+	if len(s.readAhead) == 0 {
+		return s.Conn.Read(p)
+	}
+	return s.socket.takeReadAhead(&s.readAhead, p), nil
+}
+
+// awaitInput blocks until the client sends data, which the next Read returns, or until reading fails. Peeking at
+// the socket would not do, because the alert with which a client disconnects looks like data there.
+func (s *tlsStream) awaitInput() error {
+	if len(s.readAhead) > 0 {
+		return nil
+	}
+	first := make([]byte, 1)
+	n, err := s.Conn.Read(first)
+	s.readAhead = first[:n]
+	if n > 0 {
+		return nil // the next read repeats any error
+	}
+	return err
+}
+
+// closeIdle closes a fast path connection that is waiting for a request. With TLS it only interrupts the read, so
+// that the connection's goroutine sends the closing alert, which may block.
+func (c *conn) closeIdle() {
+	if c.tls != nil {
+		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails only if closed
+		return
+	}
+	_ = c.Close()
+}
