@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -73,11 +74,8 @@ func (s sendPlan) write(c net.Conn, responded <-chan struct{}) {
 // idle for idleTimeout.
 func (e *testEdge) sendRaw(t testing.TB, plan sendPlan, idleTimeout time.Duration) []string {
 	t.Helper()
-	c, err := net.Dial("tcp", e.Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c, closeConn := e.dialWith(t, &net.Dialer{})
+	defer closeConn()
 	responded, allWritten := notify.NewSignal(), make(chan struct{})
 	go func() {
 		defer close(allWritten)
@@ -97,7 +95,7 @@ func (e *testEdge) sendRaw(t testing.TB, plan sendPlan, idleTimeout time.Duratio
 		}
 		if mustHalfClose && errors.Is(err, os.ErrDeadlineExceeded) {
 			mustHalfClose = false
-			_ = c.(*net.TCPConn).CloseWrite()
+			_ = c.(interface{ CloseWrite() error }).CloseWrite()
 			continue
 		}
 		if err != nil {
@@ -134,9 +132,9 @@ func normalizeResponses(raw []byte) (responses []string) {
 		}
 		body, err := io.ReadAll(response.Body)
 		response.Header.Del("Date")
-		responses = append(responses, fmt.Sprintf("%s %v length %d %v close %v: %q %v %v",
-			response.Status, response.Header, response.ContentLength, response.TransferEncoding, response.Close, body,
-			response.Trailer, err))
+		responses = append(responses, fmt.Sprintf("%s %s %v length %d %v close %v: %q %v %v",
+			response.Proto, response.Status, response.Header, response.ContentLength, response.TransferEncoding,
+			response.Close, body, response.Trailer, err))
 	}
 }
 
@@ -194,7 +192,12 @@ var seedRequests string
 // FuzzFastPathMatchesNetHTTP compares the fast path and its event loop with net/http alone. Whatever a
 // caller sends, at once or in two parts, the function must get the same requests and the caller the same
 // responses.
-func FuzzFastPathMatchesNetHTTP(f *testing.F) {
+func FuzzFastPathMatchesNetHTTP(f *testing.F) { fuzzRequests(f, startEdge) }
+
+// FuzzTLSFastPathMatchesNetHTTP is FuzzFastPathMatchesNetHTTP over TLS.
+func FuzzTLSFastPathMatchesNetHTTP(f *testing.F) { fuzzRequests(f, startTLSEdge) }
+
+func fuzzRequests(f *testing.F, start func(testing.TB, edgetest.Config, ...string) *testEdge) {
 	first := rawGET("/first")
 	for line := range strings.Lines(seedRequests) {
 		raw, err := strconv.Unquote(strings.TrimSpace(line))
@@ -228,9 +231,13 @@ func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 		f.Add([]byte(rawGET(path)+rawGET("/next")), len(rawGET(path)), false, false, false)
 		f.Add([]byte(rawGET(path)), 0, true, false, false)
 		f.Add([]byte(rawGET(path)), 0, false, false, true)
+		for _, version := range []string{"1.0", "1.0\r\nConnection: Keep-Alive", "1.1\r\nConnection: close"} {
+			request := strings.Replace(rawGET(path), "1.1", version, 1)
+			f.Add([]byte(request), len(request), false, false, false)
+		}
 	}
 	edgePairs := newEdgePairPool(f, func(useFastPath bool, address string) *testEdge {
-		return startDefaultEdge(f, useFastPath, address)
+		return start(f, edgetest.Config{FastPath: useFastPath}, address)
 	})
 	f.Fuzz(func(t *testing.T, raw []byte, splitAt int, halfClose, longPause, warmUp bool) {
 		backend, withFastPath, withoutFastPath := edgePairs.acquire(t)

@@ -33,7 +33,7 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 // startScriptedReplica starts a replica that responds to /x immediately, and calls script for any other path.
 // It returns the replica's address.
-func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)) string {
+func startScriptedReplica(t testing.TB, script func(c net.Conn, r *http.Request)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
