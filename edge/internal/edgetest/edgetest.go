@@ -35,6 +35,7 @@ type Edge struct {
 	Record          *wire.FunctionRecord // the function table's entry for "app"
 	LoadTracker     *load.Tracker
 	RequestCounters *counters.Requests
+	API             *httpapi.API
 	Calls           *call.Handler
 	Server          *serve.Server
 	Loops           *eventloop.Loops // nil without the fast path, and on systems other than Linux
@@ -84,7 +85,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	callHandler := &call.Handler{
 		Waker: waker, Forwarder: proxy.New(pool, log), UpgradeSlots: quota.NewPool("upgraded connections", 10, quotaRule),
 	}
-	e.Calls = callHandler
+	e.API, e.Calls = api, callHandler
 	api.HandleSync(callHandler.Serve)
 	api.HandleHealth(func() error { return nil }, nil) // always ready, and no /metrics route
 	serverOptions := serve.Options{
