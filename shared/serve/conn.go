@@ -197,6 +197,9 @@ func unwrapConn(c net.Conn) *conn {
 	if tlsConn, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = tlsConn.NetConn()
 	}
+	if batching, ok := c.(*batchingConn); ok {
+		return batching.conn
+	}
 	tracked, _ := c.(*conn)
 	return tracked
 }
