@@ -30,8 +30,9 @@ type jetStreamPeer struct {
 	pids        []int
 }
 
-// startPeer runs a jetStreamPeer until the test ends. fsyncPolicy is "always" or "default".
-func startPeer(t *testing.T, fsyncPolicy string) *jetStreamPeer {
+// startPeer runs a jetStreamPeer until the test ends. fsyncPolicy is "always" or "default". Each of
+// consumers is FUNCTION,LIMIT,URL, and makes the gateway deliver that function's calls.
+func startPeer(t *testing.T, fsyncPolicy string, consumers ...string) *jetStreamPeer {
 	t.Helper()
 	dir := t.TempDir()
 	ports := freePorts(t, 2*peerNodes+1)
@@ -50,7 +51,7 @@ func startPeer(t *testing.T, fsyncPolicy string) *jetStreamPeer {
 		waitUntilReady()
 	}
 	p.leaderURL = createStream(t, clientPorts)
-	launch("gateway", p.gatewayAddr, p.leaderURL)
+	launch(append([]string{"gateway", p.gatewayAddr, p.leaderURL}, consumers...)...)
 	readyWaiters[peerNodes]()
 	return p
 }

@@ -2,7 +2,9 @@
 // cluster with file storage, or a net/http gateway that publishes requests to a stream, as the OpenFaaS gateway does.
 //
 //	peer server  NAME DIR CLIENT-PORT ROUTE-PORT ALL-ROUTE-PORTS always|default
-//	peer gateway ADDRESS NATS-URL
+//	peer gateway ADDRESS NATS-URL [FUNCTION,LIMIT,URL]...
+//
+// For each function in its arguments, the gateway also delivers the stored calls to URL, at most LIMIT at a time.
 //
 // It prints "ready" once it has started, and exits on SIGTERM. The gateway may print it just before it listens, so
 // clients must retry their first connection.
@@ -36,8 +38,8 @@ func main() {
 	switch {
 	case len(os.Args) == 8 && os.Args[1] == "server":
 		err = runServer(ctx, os.Args[2:])
-	case len(os.Args) == 4 && os.Args[1] == "gateway":
-		err = runGateway(ctx, os.Args[2], os.Args[3])
+	case len(os.Args) >= 4 && os.Args[1] == "gateway":
+		err = runGateway(ctx, os.Args[2], os.Args[3], os.Args[4:])
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -82,7 +84,7 @@ func runServer(ctx context.Context, args []string) error {
 
 // runGateway serves POST /async-function/NAME/…. It publishes each request to the subject calls.NAME and
 // responds with 202 once the stream has acknowledged it.
-func runGateway(ctx context.Context, address, natsURL string) error {
+func runGateway(ctx context.Context, address, natsURL string, consumers []string) error {
 	conn, err := nats.Connect(natsURL, nats.MaxReconnects(-1))
 	if err != nil {
 		return fmt.Errorf("connecting to NATS: %w", err)
@@ -91,6 +93,11 @@ func runGateway(ctx context.Context, address, natsURL string) error {
 	jetStream, err := conn.JetStream()
 	if err != nil {
 		return fmt.Errorf("opening JetStream: %w", err)
+	}
+	for _, spec := range consumers {
+		if err := startConsumer(ctx, conn, spec); err != nil {
+			return fmt.Errorf("starting the consumer %s: %w", spec, err)
+		}
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		nameAndPath, ok := strings.CutPrefix(r.URL.Path, "/async-function/")
