@@ -97,10 +97,13 @@ func TestBenchQueueCompleted(t *testing.T) {
 				system := startAsyncSystem(t, contender, cases)
 				for _, c := range cases {
 					system.completeCalls(t, c.function(), warmUpCallsPerSlot*c.limit)
-					s := system.completeCalls(t, c.function(), int(c.callsPerSecond*measureDuration.Seconds()))
+					entriesBefore := system.raftEntries(t)
+					calls := int(c.callsPerSecond * measureDuration.Seconds())
+					s := system.completeCalls(t, c.function(), calls)
 					key := completedKey{contender, c.limit}
 					results[key] = append(results[key], s)
-					t.Logf("%-21s limit %2d: %6.0f/s, µs per call %.0f", contender, c.limit, s.rate, s.cpuMicros)
+					t.Logf("%-21s limit %2d: %6.0f/s, µs per call %.0f, Raft entries per call %.3f", contender, c.limit,
+						s.rate, s.cpuMicros, (system.raftEntries(t)-entriesBefore)/float64(calls))
 				}
 				if system.stack != nil {
 					function := cases[0].function()
@@ -222,6 +225,15 @@ func startJetStreamSystem(t *testing.T, cases []completedCase) *asyncSystem {
 		})
 	}
 	return system
+}
+
+// raftEntries returns the number of entries that SlimFaas's leader has written, or 0 for JetStream.
+func (s *asyncSystem) raftEntries(t *testing.T) float64 {
+	t.Helper()
+	if s.stack == nil {
+		return 0
+	}
+	return s.stack.scrapeMetrics(t, s.stack.QueueLeader(0))["slimfaas_raft_log_entries_total"]
 }
 
 // wrkScript sends the number of calls given as its argument, and exits when all are accepted. A body starts with

@@ -221,7 +221,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 	return &node{
 		url:              url,
 		queue:            wireconnect.NewQueueServiceClient(rpcHTTP, url, options...),
-		deliveryStreams:  wireconnect.NewQueueServiceClient(streamHTTP, url, options...),
+		deliveryStreams:  wireconnect.NewQueueServiceClient(bodyReplacingClient{streamHTTP}, url, options...),
 		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),

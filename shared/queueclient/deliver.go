@@ -17,6 +17,9 @@ import (
 // maxDeliverBackoff is the longest delay between two attempts to open the stream.
 const maxDeliverBackoff = time.Second
 
+// sendBufferBytes is the amount of encoded messages at which SendBatch writes before it encodes more.
+const sendBufferBytes = 32 << 10
+
 // Stream is an open Deliver stream, on which an edge receives the async calls that it must deliver to
 // functions, and reports their results. A wire.DeliverUp is a message from the edge to the queue, and a
 // wire.DeliverDown is one from the queue to the edge. One goroutine may call Send while another calls
@@ -25,6 +28,8 @@ type Stream struct {
 	client *Client
 	url    string
 	conn   *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	// body is the request body. Messages are written to it instead of conn; see bodyReplacingClient.
+	body   *io.PipeWriter
 	cancel context.CancelFunc
 	// stopCancelOnClientClose unregisters the callback that cancels the stream when the Client is closed.
 	stopCancelOnClientClose func() bool
@@ -54,19 +59,36 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 			continue
 		}
 		streamCtx, cancel := context.WithCancel(ctx)
-		conn := c.node(url).deliveryStreams.Deliver(streamCtx)
+		bodyReader, body := io.Pipe()
+		conn := c.node(url).deliveryStreams.Deliver(context.WithValue(streamCtx, requestBodyKey{}, bodyReader))
+		_ = conn.Send(nil) // starts the request; Receive reports a failure
 		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
-		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
+		context.AfterFunc(streamCtx, func() { _ = body.Close() })
 		return &Stream{
-			client: c, url: url, conn: conn, cancel: cancel, stopCancelOnClientClose: context.AfterFunc(c.lifetimeCtx, cancel),
+			client: c, url: url, conn: conn, body: body, cancel: cancel,
+			stopCancelOnClientClose: context.AfterFunc(c.lifetimeCtx, cancel),
 		}, url, nil
 	}
 }
 
 // Send sends one message to the leader. After an error the stream is unusable, and Receive returns the cause.
-func (s *Stream) Send(m *wire.DeliverUp) error {
-	if err := s.conn.Send(m); err != nil {
-		return fmt.Errorf("sending to %s: %w", s.url, err)
+func (s *Stream) Send(m *wire.DeliverUp) error { return s.SendBatch([]*wire.DeliverUp{m}) }
+
+// SendBatch is like Send for several messages, which it writes together. The leader receives them one by one.
+func (s *Stream) SendBatch(messages []*wire.DeliverUp) (err error) {
+	buffer := make([]byte, 0, min(64*len(messages), sendBufferBytes)) // enough for typical results
+	for i, m := range messages {
+		buffer, err = appendEnvelope(buffer, m)
+		if err == nil && (len(buffer) >= sendBufferBytes || i == len(messages)-1) {
+			_, err = s.body.Write(buffer)
+			buffer = buffer[:0]
+		}
+		if errors.Is(err, io.ErrClosedPipe) {
+			err = io.EOF // as Connect reports a stream that has ended
+		}
+		if err != nil {
+			return fmt.Errorf("sending to %s: %w", s.url, err)
+		}
 	}
 	return nil
 }
@@ -99,7 +121,7 @@ func (s *Stream) Receive() (*wire.DeliverDown, error) {
 }
 
 // CloseRequest closes the sending side. Receive can still be called.
-func (s *Stream) CloseRequest() error { return s.conn.CloseRequest() }
+func (s *Stream) CloseRequest() error { return s.body.Close() }
 
 // CloseResponse ends the stream at once. It may be called more than once.
 func (s *Stream) CloseResponse() error {

@@ -39,10 +39,10 @@ const (
 	maxPendingRejections = 1024
 )
 
-// Stream is an open stream of the Deliver RPC, as implemented by connect.BidiStreamForClient. A DeliverUp
+// Stream is an open stream of the Deliver RPC, as implemented by queueclient.Stream. A DeliverUp
 // message goes from the edge to the queue's leader, and a DeliverDown message the other way.
 type Stream interface {
-	Send(*wire.DeliverUp) error
+	SendBatch([]*wire.DeliverUp) error
 	Receive() (*wire.DeliverDown, error)
 	CloseRequest() error
 	CloseResponse() error
@@ -223,7 +223,7 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 	// Give up on a node that accepts the connection but never responds.
 	handshakeTimer := time.AfterFunc(handshakeTimeout, cancel)
 	defer handshakeTimer.Stop()
-	if err := stream.Send(hello); err != nil {
+	if err := stream.SendBatch([]*wire.DeliverUp{hello}); err != nil {
 		return fmt.Errorf("sending hello to %s: %w", node, err)
 	}
 	firstMessage, err := stream.Receive()
@@ -321,10 +321,8 @@ func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
 		if report := d.slotReport(c, heartbeatDue); report != nil {
 			messages = append(messages, report)
 		}
-		for _, outgoing := range messages {
-			if c.stream.Send(outgoing) != nil {
-				return // the read loop reports the error
-			}
+		if c.stream.SendBatch(messages) != nil {
+			return // the read loop reports the error
 		}
 		heartbeatDue, withList = false, false
 		select {

@@ -142,18 +142,19 @@ func (d *Deliverer) sendRequest(
 // edge does not see the replica as ready yet, it waits up to maxFunctionTableLag, unless the replica is
 // draining or gone.
 func (d *Deliverer) leaseReplica(ctx context.Context, function, replicaName string) (*replica.Lease, bool) {
+	if lease, ok := d.tryLeaseReplica(function, replicaName); ok { // the usual case needs no watch and no timer
+		return lease, true
+	}
 	changed, stop := d.watchFunction(function)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, maxFunctionTableLag)
 	defer cancel()
 	for {
-		if f, ok := d.opts.Replicas.Get(function); ok {
-			if lease, ok := f.TryLeaseNamedReplica(replicaName, load.Delivery); ok {
-				return lease, true
-			}
-			if isDrainingOrGone(f, replicaName) {
-				return nil, false
-			}
+		if lease, ok := d.tryLeaseReplica(function, replicaName); ok {
+			return lease, true
+		}
+		if f, ok := d.opts.Replicas.Get(function); ok && isDrainingOrGone(f, replicaName) {
+			return nil, false
 		}
 		select {
 		case <-changed:
@@ -161,6 +162,14 @@ func (d *Deliverer) leaseReplica(ctx context.Context, function, replicaName stri
 			return nil, false
 		}
 	}
+}
+
+func (d *Deliverer) tryLeaseReplica(function, replicaName string) (*replica.Lease, bool) {
+	f, ok := d.opts.Replicas.Get(function)
+	if !ok {
+		return nil, false
+	}
+	return f.TryLeaseNamedReplica(replicaName, load.Delivery)
 }
 
 func isDrainingOrGone(f *replica.Function, replicaName string) bool {

@@ -23,15 +23,24 @@ const maxNameLength = 253
 var ErrInvalidHello = errors.New(
 	"stream must begin with a hello message with a name and an incarnation of at most 253 bytes each")
 
+// EdgeConn is the connection to an edge. In the wire protocol, DeliverUp is any message from the edge to the
+// queue, and DeliverDown any message from the queue to the edge.
+type EdgeConn interface {
+	Receive() (*wire.DeliverUp, error)
+	// HasBufferedInput reports whether the start of another message has already arrived.
+	HasBufferedInput() bool
+	// Send may buffer the message until Flush is called.
+	Send(*wire.DeliverDown) error
+	Flush() error
+	// Abort unblocks any pending call of the other methods. It is called once, when an attached stream ends.
+	Abort()
+}
+
 // Deliver serves the stream on which one edge (a reverse proxy process) is given async calls to deliver. It
 // runs until the stream, the edge's session (its registration in the replicated state) or this node's
-// leadership ends. In the wire protocol, DeliverUp is any message from the edge to the queue, and DeliverDown
-// any message from the queue to the edge. abort must unblock any pending receive or send. It is called once,
-// when an attached stream ends.
-func (d *Dispatcher) Deliver(
-	ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
-) error {
-	firstMessage, err := receive()
+// leadership ends.
+func (d *Dispatcher) Deliver(ctx context.Context, conn EdgeConn) error {
+	firstMessage, err := conn.Receive()
 	if err != nil {
 		return fmt.Errorf("reading the hello: %w", err)
 	}
@@ -43,14 +52,14 @@ func (d *Dispatcher) Deliver(
 	a, s, stream, err := d.attachEdge(ctx, hello)
 	if err != nil {
 		d.log.Debug("stream refused", "edge", hello.GetName(), "err", err)
-		return d.sendRedirect(send)
+		return d.sendRedirect(conn)
 	}
 	// Held lists the attempts that the edge still has in progress from an earlier stream.
 	d.log.Info("edge attached", "edge", s.Name, "session", s.ID, "holds", len(hello.GetHeld()))
 	writerDone := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		d.readLoop(a, s, stream, receive)
+		d.readLoop(a, s, stream, conn)
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		stream.close()
@@ -66,16 +75,16 @@ func (d *Dispatcher) Deliver(
 			}
 		case <-writerDone:
 		}
-		abort()
+		conn.Abort()
 	})
-	unsent, err := d.writeLoop(ctx, a, s, stream, send)
+	unsent, err := d.writeLoop(ctx, a, s, stream, conn)
 	// withAssigner runs the function with d.mu held, unless this node has lost the leadership for which the
 	// assigner was created. wakeProposer then wakes the goroutine that proposes the assigner's decisions to
 	// Raft.
 	d.withAssigner(a, func(now time.Time) { a.detachStream(s, stream, unsent, now) })
 	d.wakeProposer.Send()
 	if err == nil {
-		err = d.sendRedirect(send)
+		err = d.sendRedirect(conn)
 	}
 	close(writerDone)
 	wg.Wait()
@@ -84,8 +93,12 @@ func (d *Dispatcher) Deliver(
 }
 
 // sendRedirect tells the edge which node is the leader.
-func (d *Dispatcher) sendRedirect(send func(*wire.DeliverDown) error) error {
-	return send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.LeaderRedirect()}})
+func (d *Dispatcher) sendRedirect(conn EdgeConn) error {
+	err := conn.Send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.LeaderRedirect()}})
+	if err != nil {
+		return err
+	}
+	return conn.Flush()
 }
 
 // attachEdge attaches a new stream to the edge's session, first opening the session if necessary. It also
@@ -146,9 +159,9 @@ func (d *Dispatcher) isNonEdgeSession(name string) (isNonEdge bool) {
 }
 
 // readLoop handles messages from the edge until receiving fails or the stream is closed.
-func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, receive func() (*wire.DeliverUp, error)) {
+func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, conn EdgeConn) {
 	for {
-		message, err := receive()
+		message, err := conn.Receive()
 		if err != nil {
 			return
 		}
@@ -166,14 +179,18 @@ func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, recei
 		if !keepOpen {
 			return
 		}
-		d.wakeProposer.Send()
+		// Results that arrive together are proposed together. If the next message stalls halfway, the
+		// proposer's periodic check finds them.
+		if !conn.HasBufferedInput() {
+			d.wakeProposer.Send()
+		}
 	}
 }
 
-// writeLoop sends the items in the stream's outbox to the edge until the stream ends. unsent holds the items
-// that it took from the outbox but did not send.
+// writeLoop sends the items in the stream's outbox to the edge until the stream ends. Items that are queued
+// together are written together. unsent holds the items that it took from the outbox but did not send.
 func (d *Dispatcher) writeLoop(
-	ctx context.Context, a *assigner, s *session, stream *edgeStream, send func(*wire.DeliverDown) error,
+	ctx context.Context, a *assigner, s *session, stream *edgeStream, conn EdgeConn,
 ) (unsent []outboundItem, err error) {
 	for {
 		d.mu.Lock()
@@ -185,15 +202,18 @@ func (d *Dispatcher) writeLoop(
 		}
 		for i, item := range batch {
 			if item.grant == nil {
-				err = send(item.message)
+				err = conn.Send(item.message)
 			} else {
-				err = d.sendGrant(a, item.grant, send)
+				err = d.sendGrant(a, item.grant, conn.Send)
 			}
 			if err != nil {
 				return batch[i+1:], err
 			}
 		}
 		if len(batch) > 0 {
+			if err := conn.Flush(); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		select {

@@ -99,10 +99,8 @@ type Node interface {
 // Dispatcher is the leader's in-memory scheduler of attempts and sessions. Its errors mean that this node is
 // not the leader.
 type Dispatcher interface {
-	// Deliver serves the delivery stream of one edge. abort interrupts a blocked receive or send.
-	Deliver(
-		ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
-	) error
+	// Deliver serves the delivery stream of one edge.
+	Deliver(ctx context.Context, conn dispatch.EdgeConn) error
 	// Heartbeat renews a session, and reports whether it is still live. incarnation is the ID of the
 	// session's process.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
@@ -207,8 +205,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
-	// withAbortFunc provides the abort function that is passed to Dispatcher.Deliver.
-	return serve.RequireToken(s.config.TokensByRole, withAbortFunc(mux))
+	return serve.RequireToken(s.config.TokensByRole, withEdgeStreamBuffers(mux))
 }
 
 // NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing
