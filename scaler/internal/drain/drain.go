@@ -30,6 +30,8 @@ type Replica struct {
 	// Routable is true if an edge may have sent it calls. A replica that never had an address needs no
 	// draining.
 	Routable bool
+	// IsReady is true if it passes its readiness check.
+	IsReady bool
 	// OpenCalls is the number of calls that edges report on it. It is used only to choose victims.
 	OpenCalls int
 	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
@@ -76,12 +78,16 @@ type Input struct {
 	Replicas          []Replica
 	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
 	StopsByOrdinal bool
+	// StopsUnreadyFirst is true if the orchestrator stops unready replicas before the victims, as for a Deployment.
+	StopsUnreadyFirst bool
 	// StopAllAtOnce is true if all victims must stop in one request, as when a function goes to sleep. Otherwise
 	// each stops as soon as it is idle.
 	StopAllAtOnce bool
 	// NeedsIdleCheck is true if a victim may stop only after passing an idle check that began after its last call
 	// ended. Timeout does not limit that wait.
 	NeedsIdleCheck bool
+	// AwaitsCallbacks is true if async calls that await their callback count as open calls on every victim.
+	AwaitsCallbacks bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
 	// Timeout is how long to wait for open calls before stopping victims anyway. Zero means no limit.
@@ -153,6 +159,9 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
 		return next, RereadEdgeList, "an updated list of edges"
 	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
+		if blocker := next.wrongReplicaBlocker(in); blocker != "" {
+			return next, Wait, blocker
+		}
 		return next, Stop, waitingFor
 	}
 	return next, Wait, waitingFor
@@ -233,9 +242,12 @@ func findReplica(replicas []Replica, v Victim) *Replica {
 	return nil
 }
 
-// blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain. It
-// returns "" if there is none.
+// blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain, or
+// the callbacks that are awaited. It returns "" if there is neither.
 func blockingEdge(victim Victim, publishedVersion Version, in Input) string {
+	if in.AwaitsCallbacks {
+		return "the callbacks of async calls"
+	}
 	for _, edge := range in.LiveEdges {
 		report := in.EdgeReport(edge, victim)
 		switch {
