@@ -236,9 +236,10 @@ func (s *asyncSystem) raftEntries(t *testing.T) float64 {
 	return s.stack.scrapeMetrics(t, s.stack.QueueLeader(0))["slimfaas_raft_log_entries_total"]
 }
 
-// wrkScript sends the number of calls given as its argument, and exits when all are accepted. A body starts with
-// the call's number in eight digits. wrk builds one request to check the script, which gets number 0 and is not sent.
-const wrkScript = `
+// numberedCallsScript makes wrk send as many calls as its argument says, and exit when all are accepted.
+// A body starts with the call's number in eight digits. To check the script, wrk builds one request that it does not
+// send, which gets number 0.
+const numberedCallsScript = `
 local total, built, accepted = 0, -1, 0
 local head, tail
 function init(args)
@@ -265,7 +266,7 @@ end
 func (s *asyncSystem) completeCalls(t *testing.T, function string, calls int) (result completedSample) {
 	t.Helper()
 	script := filepath.Join(t.TempDir(), "calls.lua")
-	if err := os.WriteFile(script, []byte(wrkScript), 0o600); err != nil {
+	if err := os.WriteFile(script, []byte(numberedCallsScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var cpuBefore [len(programRoles)]time.Duration
