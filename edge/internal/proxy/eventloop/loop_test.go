@@ -33,7 +33,7 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 // startScriptedReplica starts a replica that responds to /x immediately, and calls script for any other path.
 // It returns the replica's address.
-func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)) string {
+func startScriptedReplica(t testing.TB, script func(c net.Conn, r *http.Request)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -176,7 +176,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
-	longBody := strings.Repeat("long ", proxy.MaxEventLoopResponseBytes/4)
+	longBody := strings.Repeat("long ", 50_000)
 	const statusLine, lengthFive = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ beforeStall, afterStall, body string }{
 		"in the header":  {statusLine + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
