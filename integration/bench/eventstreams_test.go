@@ -107,7 +107,7 @@ func (s *eventSource) measure(t *testing.T, proxy runningProxy) sample {
 		harness.Must(t, caller.conn.SetDeadline(time.Now().Add(*measureDuration+time.Minute)))
 		fmt.Fprintf(caller.conn, "GET %sevents?user=%d HTTP/1.1\r\nHost: %s\r\nAccept: text/event-stream\r\n\r\n",
 			proxy.pathPrefix, i, proxy.addr)
-		resp, err := http.ReadResponse(caller.reader, nil) //nolint:bodyclose // the connection is closed instead
+		resp, err := http.ReadResponse(caller.reader, nil)
 		if err != nil || resp.StatusCode != http.StatusOK {
 			t.Fatalf("opening stream %d through %s: %v, %v", i, proxy.name, resp, err)
 		}

@@ -265,7 +265,8 @@ func recordResponses(t *testing.T, address, requestStart string) string {
 			body, err := io.ReadAll(resp.Body)
 			resp.Header.Del("Date")
 			fmt.Fprintf(&text, "%s %s %v %d %v %v %v %v %q\n",
-				resp.Proto, resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
+				resp.Proto, resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer,
+				err, body)
 		}
 		if strings.Count(text.String(), "\n") >= 2 {
 			return text.String()
