@@ -9,14 +9,17 @@ import (
 
 // callerIdentity is the result of applying the access rules to a request's caller and host name.
 type callerIdentity struct {
-	host       string // the request's Host header
-	isEdgeHost bool   // host names the edge itself, so it never routes to a function
+	inputs     identityInputs
+	isEdgeHost bool // the Host header names the edge itself, so it never routes to a function
 	caller     access.Caller
 }
 
-// identifyCaller determines who the caller is and which host name the caller used. For most requests both
-// depend only on the connection and Host, so the result is cached for the connection's next
-// request.
+// identityInputs holds all that the access rules learn of a request without X-Forwarded-For, apart from its
+// connection.
+type identityInputs struct{ host, fetchSite, origin, userAgent string }
+
+// identifyCaller determines who the caller is and which host name the caller used. The inputs rarely change
+// between a client's requests, so the result is cached for the connection's next request.
 func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity {
 	forwardedFor, fetchSite, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	request := access.Request{
@@ -26,19 +29,20 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	if a.NonBrowserAgents.Match(request.UserAgent) {
 		request.UserAgent = ""
 	}
-	isCacheable := len(forwardedFor)+len(fetchSite)+len(origin) == 0 && !access.IsBrowserWithoutOrigin(request)
+	inputs := identityInputs{request.Host, request.FetchSite, request.Origin, request.UserAgent}
+	isCacheable := len(forwardedFor) == 0
 	rules := a.AccessRules
 	if info.strictOriginsExemption.host != "" { // annotations allow this host name for this route only, so do not cache
 		rules.EdgeHostNames, isCacheable = []string{info.strictOriginsExemption.host}, false
 	}
 	connCache := serve.ConnCache(r)
 	if isCacheable && connCache != nil {
-		if cached, ok := connCache.Load().(*callerIdentity); ok && cached.host == r.Host {
+		if cached, ok := connCache.Load().(*callerIdentity); ok && cached.inputs == inputs {
 			return cached
 		}
 	}
 	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
-	identity := &callerIdentity{host: r.Host, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
+	identity := &callerIdentity{inputs: inputs, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
 	a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
 	if isCacheable && connCache != nil {
 		connCache.Store(identity)

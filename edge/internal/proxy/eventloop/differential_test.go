@@ -192,12 +192,20 @@ var seedRequests string
 // FuzzFastPathMatchesNetHTTP compares the fast path and its event loop with net/http alone. Whatever a
 // caller sends, at once or in two parts, the function must get the same requests and the caller the same
 // responses.
-func FuzzFastPathMatchesNetHTTP(f *testing.F) { fuzzRequests(f, startEdge) }
+func FuzzFastPathMatchesNetHTTP(f *testing.F) {
+	addRequestSeeds(f)
+	addResponseSeeds(f)
+	fuzzRequests(f, startEdge)
+}
 
 // FuzzTLSFastPathMatchesNetHTTP is FuzzFastPathMatchesNetHTTP over TLS.
-func FuzzTLSFastPathMatchesNetHTTP(f *testing.F) { fuzzRequests(f, startTLSEdge) }
+func FuzzTLSFastPathMatchesNetHTTP(f *testing.F) {
+	addRequestSeeds(f)
+	fuzzRequests(f, startTLSEdge)
+}
 
-func fuzzRequests(f *testing.F, start func(testing.TB, edgetest.Config, ...string) *testEdge) {
+// addRequestSeeds adds unusual requests, and requests that arrive in parts.
+func addRequestSeeds(f *testing.F) {
 	first := rawGET("/first")
 	for line := range strings.Lines(seedRequests) {
 		raw, err := strconv.Unquote(strings.TrimSpace(line))
@@ -226,6 +234,10 @@ func fuzzRequests(f *testing.F, start func(testing.TB, edgetest.Config, ...strin
 	}
 	f.Add([]byte("HEAD"+strings.TrimPrefix(first, "GET")), 0, true, false, true)
 	f.Add([]byte("HEAD /nowhere HTTP/1.1\r\nHost: e\r\n\r\n"), 0, true, true, true)
+}
+
+// addResponseSeeds adds requests for each of cannedResponses.
+func addResponseSeeds(f *testing.F) {
 	for path := range cannedResponses {
 		f.Add([]byte(rawGET(path)+rawGET("/next")), 0, false, false, false)
 		f.Add([]byte(rawGET(path)+rawGET("/next")), len(rawGET(path)), false, false, false)
@@ -236,6 +248,9 @@ func fuzzRequests(f *testing.F, start func(testing.TB, edgetest.Config, ...strin
 			f.Add([]byte(request), len(request), false, false, false)
 		}
 	}
+}
+
+func fuzzRequests(f *testing.F, start func(testing.TB, edgetest.Config, ...string) *testEdge) {
 	edgePairs := newEdgePairPool(f, func(useFastPath bool, address string) *testEdge {
 		return start(f, edgetest.Config{FastPath: useFastPath}, address)
 	})

@@ -79,7 +79,7 @@ func (client *clientConn) roundTrip(request string) reply {
 }
 
 // moveToEventLoop repeats a request until the event loop has served it three times in a row. The loop then owns the
-// connection and has cached the parsed request.
+// connection.
 func (e *testEdge) moveToEventLoop(client *clientConn, request string) {
 	client.t.Helper()
 	if e.Loops == nil {
@@ -356,9 +356,8 @@ func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 	}
 }
 
-// Data cached from one request or response must not be reused for another replica or function, or with a
-// stale Date.
-func TestCachedHeadersMatchReplicaFunctionAndDate(t *testing.T) {
+// Nothing of one request or response may be reused for another replica or function, and the Date must advance.
+func TestHeadersMatchReplicaFunctionAndDate(t *testing.T) {
 	t.Parallel()
 	startHostChecker := func() string {
 		return startScriptedReplica(t, func(c net.Conn, r *http.Request) {

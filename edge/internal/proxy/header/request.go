@@ -195,6 +195,9 @@ func IsForwardingHeader(name string) bool {
 // ContainsToken reports whether any of the comma-separated lists contains name, ignoring case.
 func ContainsToken(lists []string, name string) bool {
 	for _, list := range lists {
+		if len(list) < len(name) { // spares most field names the search in "keep-alive" or "close"
+			continue
+		}
 		for item := range strings.SplitSeq(list, ",") {
 			if strings.EqualFold(strings.TrimSpace(item), name) {
 				return true
