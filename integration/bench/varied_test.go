@@ -4,14 +4,17 @@ package bench
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 const benchAPIKey = "a-key-for-the-benchmark-0123456789"
@@ -109,20 +112,21 @@ func TestBenchEdgeIdleConnections(t *testing.T) {
 		addedMiBByEventLoop[false]-minSavingMiB, 1)
 }
 
-// TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 100 others that read
+// TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 1,000 others that read
 // large responses slowly.
 func TestBenchEdgeSlowReaders(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
+	const slowReaders = 1000
 	edge := startEdge(t, "", startBackend(t), 1)
 	var ratios []float64
 	var p99 [2][]float64 // in µs; index 0 without slow readers, 1 with them
 	for round := range *rounds {
 		for i := range 2 {
 			withSlowReaders := (round + i) % 2
-			t.Run(fmt.Sprint("round ", round+1, " slow ", 100*withSlowReaders), func(t *testing.T) {
-				for range 100 * withSlowReaders {
+			t.Run(fmt.Sprint("round ", round+1, " slow ", slowReaders*withSlowReaders), func(t *testing.T) {
+				for range slowReaders * withSlowReaders {
 					edge.readSlowly(t)
 				}
 				s := edge.measureLoad(t, 900, *measureDuration, edgeCases[0].call)
@@ -139,24 +143,31 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 		ratio, "<=1.20", ratio <= 1.2)
 }
 
-// readSlowly requests more data than the socket buffers hold, on a connection that the event loop serves. It
-// then reads 40 KB per second until the test ends.
+// readSlowly requests a large response and waits for its start. It then reads 4 KiB per second until the test
+// ends. Its segments have the size of Ethernet's, because on loopback the socket buffers would hold the whole
+// response.
 func (p *proxyTarget) readSlowly(t *testing.T) {
 	t.Helper()
-	c := dial(t, p.addr)
-	if err := c.roundTrip("GET", p.pathPrefix+"small", nil, 200); err != nil {
-		t.Fatal(err)
+	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1460)
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10)
+		})
+	}}
+	c, err := dialer.DialContext(t.Context(), "tcp", p.addr)
+	harness.Must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	_, err = fmt.Fprintf(c, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", p.pathPrefix, p.addr)
+	harness.Must(t, err)
+	buf := make([]byte, 4<<10)
+	_, err = c.Read(buf)
+	harness.Must(t, err)
+	if string(buf[:len("HTTP/1.1 200")]) != "HTTP/1.1 200" {
+		t.Fatalf("a slow reader gets %.40q", buf)
 	}
-	done := make(chan struct{})
-	t.Cleanup(func() { c.close(); <-done })
 	go func() {
-		defer close(done)
-		for range 16 {
-			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", p.pathPrefix, p.addr)
-		}
-		buf := make([]byte, 4<<10)
-		for tick := time.Tick(100 * time.Millisecond); ; <-tick {
-			if _, err := c.conn.Read(buf); err != nil {
+		for range time.Tick(time.Second) {
+			if _, err := c.Read(buf); err != nil {
 				return
 			}
 		}
