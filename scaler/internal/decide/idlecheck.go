@@ -34,6 +34,8 @@ type IdleResult struct {
 // ReplicaIdleState is what the idle checks of one replica have shown so far.
 type ReplicaIdleState struct {
 	IdleResult
+	// CheckedAt is when the check that gave the result began.
+	CheckedAt time.Time
 	// FailingSince is when the current series of IdleFailed results began.
 	FailingSince time.Time
 	// WasReady is true if the replica has been ready since it started.
@@ -74,7 +76,7 @@ func (ev *Evaluator) NeedsIdleCheck(f *Function, d Decision) bool {
 // reason alone, so it is drained first, and the drain waits for it to become idle.
 func (ev *Evaluator) ApplyIdleCheck(f *Function, d Decision) Decision {
 	if ev.NeedsIdleCheck(f, d) {
-		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale)
+		keep, cause := ev.replicasToKeep(f, d.Kind == Autoscale || d.DrainsBusyReplicas)
 		if keep > d.Replicas {
 			d.Replicas, d.HeldByIdleCheck = keep, true
 			describeIdleHold(&d, f.Spec.IdleCheck, cause)
