@@ -39,6 +39,7 @@ const functionsYAML = `  steady:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "1"
+      SlimFaas/SubscribeStream: orders
       SlimFaas/Configuration: '{"DefaultAsync":{"TimeoutRetries":[],"HttpStatusRetries":[]}}'
   patient:
     command: [PROGRAM]
@@ -245,7 +246,7 @@ func (s *stack) probeRoutes() {
 
 	s.probe(http.MethodPost, "/async-function/steady/events", markerHeader, "text")
 	for _, path := range []string{
-		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/streams/x",
+		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/status-data-stream",
 		"/logs/steady", "/logs/nobody",
 		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x",
 		"/function/steady/echo",

@@ -28,8 +28,8 @@ func (s *Service) Subscribe(ctx context.Context, name string, generation stream.
 	}
 	declared := declarationOf(entry)
 	if entry.Record.GetKind() == wire.KindWorker && !declared.isComplete {
-		// Such an edge would pass private messages and credentials to an external worker.
-		return &Error{Conflict, "the function's workers are connected to an edge of an older release"}
+		// An older edge would pass private messages and credentials on to an external worker.
+		return &Error{Conflict, "the function's workers were registered by an edge or a scaler of an older release"}
 	}
 	settings := &wire.StreamSubscribe{Namespace: declared.namespace}
 	s.config.Node.View(func(m *fsm.Machine) {
