@@ -34,8 +34,6 @@ import (
 const (
 	// defaultElectionTimeout is the default of Config.ElectionTimeout.
 	defaultElectionTimeout = 500 * time.Millisecond
-	// logCacheEntries is the number of entries cached in memory. An entry rarely exceeds 512 KiB.
-	logCacheEntries = 32
 	// connectionsPerPeer is the size of the connection pool for each peer.
 	connectionsPerPeer = 3
 	// stopTimeout bounds the waiting in Stop, regardless of its context.
@@ -190,10 +188,7 @@ func Open(config Config) (_ *Node, err error) {
 		LogStore: n.checksummedLog, FsyncsPerAppend: n.diskLog.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
 	}
-	cache, err := raft.NewLogCache(logCacheEntries, n.writeStatsLog)
-	if err != nil {
-		return nil, fmt.Errorf("making the log cache: %w", err)
-	}
+	cache := &logstore.CachedLog{LogStore: n.writeStatsLog}
 	n.transport.LogStore = cache
 	if n.raft, err = startRaft(libraryConfig, n.applier, cache, n.checksummedLog, n.snapshots, n.transport); err != nil {
 		return nil, err

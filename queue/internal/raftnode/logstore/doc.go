@@ -6,6 +6,7 @@
 //   - DiskLog keeps entries in segment files, and the stable store in the bbolt file raft.db (ADR 13).
 //   - ChecksummedLog detects corruption, times writes, and stops the node after a failed write (ADR 15).
 //   - WriteStatsLog collects statistics on appends.
+//   - CachedLog keeps the newest entries in memory.
 //
 // SnapshotStore copies no data. It only writes the snapshot record, a small file with the index up to which the state
 // store (package statestore, the on-disk copy of the state machine) is durable.
