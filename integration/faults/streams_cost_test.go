@@ -287,8 +287,10 @@ func TestChaosIdleStreamsWriteNothing(t *testing.T) {
 	orders.WaitForSubscribers("done", "failing")
 	expired.WaitForSubscribers("expiring")
 	w := harness.WorkerCluster{T: t, Cluster: c}
-	absentWorker := startStreamWorker(w, "absent", &harness.Subscriber{}, "orders")
-	orders.WaitForSubscribers("absent")
+	// The absent worker has no backlog, because the scaler saves the activity of a function for which calls wait.
+	absentWorker := startStreamWorker(w, "absent", &harness.Subscriber{}, "empty")
+	empty := harness.StreamClient{T: t, Cluster: c, Stream: "empty"}
+	empty.WaitForSubscribers("absent")
 	absentWorker.Stop()
 	w.WaitForReadyWorkers("absent", harness.Exactly(0))
 	orders.PublishMany(3, 10)
@@ -303,7 +305,7 @@ func TestChaosIdleStreamsWriteNothing(t *testing.T) {
 		for end := time.Now().Add(window); time.Now().Before(end); {
 			harness.Sleep(time.Second)
 			orders.Metadata()
-			orders.Subscription("absent")
+			empty.Subscription("absent")
 			orders.Read("/messages", &struct{}{})
 			if after := harness.WaitForHealthyQueue(c, harness.StreamTimeout).GetCommitIndex(); after != before {
 				return fmt.Errorf("it grew from index %d to %d", before, after)

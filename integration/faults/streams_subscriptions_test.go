@@ -19,6 +19,12 @@ import (
 // publishPause is the time between the messages of each publisher that keeps a stream busy.
 const publishPause = 10 * time.Millisecond
 
+// isSameSubscription reports whether a and b began at the same point of the same stream. That identifies a
+// subscription as long as messages are published between its start and that of its successor.
+func isSameSubscription(a, b harness.Subscription) bool {
+	return a.Generation == b.Generation && a.StartSequence == b.StartSequence
+}
+
 // expectStartAtEnd waits for a subscription other than previous, and checks that it began at the end of the stream.
 // earliestEnd is a message that was accepted before the function asked to subscribe.
 func expectStartAtEnd(
@@ -26,7 +32,7 @@ func expectStartAtEnd(
 ) harness.Subscription {
 	s.T.Helper()
 	got := s.WaitFor(function, "has a new subscription", func(got harness.Subscription) bool {
-		return got.Active && got.Generation != previous.Generation
+		return got.Active && !isSameSubscription(got, previous)
 	})
 	if latestEnd := s.Latest(); got.StartSequence < earliestEnd || got.StartSequence > latestEnd {
 		s.T.Errorf("%s begins after message %d of %s, want after one from %d to %d",
@@ -38,7 +44,7 @@ func expectStartAtEnd(
 // expectSameSubscription checks that the function still has the subscription that it had before.
 func expectSameSubscription(s harness.StreamClient, function string, before harness.Subscription) {
 	s.T.Helper()
-	if got := s.Subscription(function); got.Generation != before.Generation || got.StartSequence != before.StartSequence {
+	if got := s.Subscription(function); !isSameSubscription(got, before) {
 		s.T.Errorf("the subscription of %s to %s was replaced: %+v, earlier %+v", function, s.Stream, got, before)
 	}
 }
