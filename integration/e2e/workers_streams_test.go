@@ -39,7 +39,9 @@ type streamWorkers struct{ harness.WorkerCluster }
 
 // newWorker returns the configuration of a worker that passes each message to the returned channel. Its result is
 // the status in the message's query, as in ?400, or else 200. Each of extraFields is a `"name":value` pair.
-func (w streamWorkers) newWorker(name, stream, visibility string, extraFields ...string) (dialin.Config, chan dialin.Call) {
+func (w streamWorkers) newWorker(
+	name, stream, visibility string, extraFields ...string,
+) (dialin.Config, chan dialin.Call) {
 	calls := make(chan dialin.Call, 100)
 	subscription := fmt.Sprintf(`"subscribeStreams":[{"name":%q,"visibility":%q}]`, stream, visibility)
 	return dialin.Config{
@@ -215,7 +217,8 @@ func testExternalWorkerStreams(w streamWorkers) {
 	var outsideCalls chan dialin.Call
 	for i, subscription := range [][2]string{{"payments", "Private"}, {"payments", "Public"}, {"news", "Public"}} {
 		var config dialin.Config
-		config, outsideCalls = w.newWorker(fmt.Sprint("outside-", i), subscription[0], subscription[1], `"streamMaxLength":99`)
+		config, outsideCalls = w.newWorker(fmt.Sprint("outside-", i), subscription[0], subscription[1],
+			`"streamMaxLength":99`)
 		config.From = harness.ExternalIP
 		waiting = w.DialWorker(config)
 		history := w.WaitForWorker(waiting, "the worker is told to try again", func(h dialin.History) bool {

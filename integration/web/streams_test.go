@@ -25,7 +25,8 @@ func TestDashboardShowsStreams(t *testing.T) {
     annotations: {SlimFaas/Function: "true", SlimFaas/SubscribeStream: orders}
   stuck:
     command: [%[1]q]
-    annotations: {SlimFaas/Function: "true", SlimFaas/SubscribeStream: "audit,Private:%[2]s", SlimFaas/StreamMaxLength: "2"}
+    annotations:
+      {SlimFaas/Function: "true", SlimFaas/SubscribeStream: "audit,Private:%[2]s", SlimFaas/StreamMaxLength: "2"}
     environment: {START_DELAY_MS: "3600000"}
 `, filepath.Join(cluster.Bin(), "demo-function"), longName)})
 	publish := func(path string) {

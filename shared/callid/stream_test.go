@@ -17,7 +17,9 @@ func TestParseElementID(t *testing.T) {
 			t.Errorf("%s: got %s, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "stream_", want[7:], want + "00", want[:38], want[:38] + "g", "stream_" + id.String()} {
+	for _, text := range []string{
+		"", "stream_", want[7:], want + "00", want[:38], want[:38] + "g", "stream_" + id.String(),
+	} {
 		if _, err := callid.ParseElementID(text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}
