@@ -139,13 +139,18 @@ func (p *planner) planRequests(s *stream.Stream, requests []request) {
 			p.refuse(name, r, reason)
 		}
 		sub, exists := existing[r.storedName]
+		settings := r.settings()
+		if r.joinsOnly {
+			// An external worker must not lower the retention that the function had asked for either.
+			settings.MaxAgeMs, settings.MaxLength = sub.Settings.GetMaxAgeMs(), sub.Settings.GetMaxLength()
+		}
 		switch {
 		case !exists && reason == "":
 			p.addSubscription(name, r, false)
 		case !exists || isOlder(r.version, sub.Settings):
 		case reason != "" && !sub.Suspended && s.RefusalReason(r.isPrivate(), r.namespace) != "",
-			reason == "" && (sub.Suspended || !haveSameEffect(sub.Settings, r.settings())):
-			p.addSubscribeCommand(name, r.storedName, r.settings())
+			reason == "" && (sub.Suspended || !haveSameEffect(sub.Settings, settings)):
+			p.addSubscribeCommand(name, r.storedName, settings)
 		}
 	}
 }

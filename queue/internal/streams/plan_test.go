@@ -97,6 +97,8 @@ func TestPlan(t *testing.T) {
 		{"restored visibility resumes", []string{"a:public", "a:private", "a:public"}, "public 10 a"},
 		{"external worker creates nothing", []string{"w:public,external"}, "missing refused:w"},
 		{"external worker sets no retention", []string{"a:public w:public,external,long"}, "public 10 a w"},
+		{"external worker lowers no retention", []string{"a:public w:public,long", "a:public w:public,external"},
+			"public 99 a w"},
 		{"external worker gets nothing private", []string{"a:private w:private,external"}, "private 10 a refused:w"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
