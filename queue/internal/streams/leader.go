@@ -170,8 +170,12 @@ func (l *leaderLoop) makePlan() *planner {
 				since = now
 			}
 			stillMissing[storedName] = since
-			l.schedulePass(since.Add(l.config.AbsenceTimeout))
-			return now.Sub(since) >= l.config.AbsenceTimeout
+			goneAt := since.Add(l.config.AbsenceTimeout)
+			if now.Before(goneAt) { // a time in the past would override the delay after a failed proposal
+				l.schedulePass(goneAt)
+				return false
+			}
+			return true
 		}
 		p.plan()
 	})
