@@ -85,6 +85,25 @@ func TestAttemptOutlivesItsMessageButIsNotRetried(t *testing.T) {
 	}
 }
 
+// A restore reuses the numbers of the messages that it has lost, so functions must be able to tell deliveries apart
+// by their IDs.
+func TestRestoreKeepsDeliveryIDsAndReusesNone(t *testing.T) {
+	n := newNode(t)
+	n.subscribe("s", "f", 10)
+	n.publish("s")
+	restored := n.restart()
+	n.publish("s")
+	restored.nowMs += 1000
+	restored.publish("s")
+	before, after := n.calls(), restored.calls()
+	if before[0].ID != after[0].ID {
+		t.Errorf("the delivery of a message in the backup changed its ID from %s to %s", before[0].ID, after[0].ID)
+	}
+	if before[1].ID == after[1].ID {
+		t.Errorf("the delivery of a new message has the ID %s of a lost one", after[1].ID)
+	}
+}
+
 func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 	n := newNode(t)
 	n.subscribe("s", "f", 10_000)
