@@ -4,14 +4,17 @@ package bench
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 const benchAPIKey = "a-key-for-the-benchmark-0123456789"
@@ -36,43 +39,44 @@ var variedCases = []struct {
 }{
 	{edgeCase{"paths_32", 32, func(c *rawHTTPConn, path string) error {
 		n := strconv.FormatUint(requestNumber.Add(1), 10)
-		c.extraHeaders = "X-Request-Id: 5f9f1c3e-5f2b-4a7e-" + n + "\r\n"
 		return c.roundTrip("GET", path+"items/"+n+"?page="+n[len(n)-1:], nil, 200)
 	}}, 0.9},
 	{edgeCase{"key_32", 32, func(c *rawHTTPConn, path string) error {
-		c.extraHeaders = "Authorization: Bearer " + benchAPIKey + "\r\n"
+		c.extraHeaders += "Authorization: Bearer " + benchAPIKey + "\r\n"
 		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.9},
 	{edgeCase{"post_1KiB_32", 32, func(c *rawHTTPConn, path string) error {
 		return c.roundTrip("POST", path+"small", payloadFor(0), 200)
 	}}, 0.9},
 	{edgeCase{"proxied_32", 32, func(c *rawHTTPConn, path string) error {
-		c.extraHeaders = proxiedHeaders[requestNumber.Add(1)%uint64(len(proxiedHeaders))]
+		c.extraHeaders += proxiedHeaders[requestNumber.Add(1)%uint64(len(proxiedHeaders))]
 		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.8},
 }
 
 // TestBenchEdgeVariedCalls compares an edge that checks API keys and trusts a proxy with nginx and HAProxy.
 func TestBenchEdgeVariedCalls(t *testing.T) {
-	if *baseBinDir != "" {
-		return
-	}
 	keysFile := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keysFile, []byte("bench "+benchAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, startFuncs: map[string]func(
-		*testing.T, string,
-	) *proxyTarget{
-		nginx: startNginx, haproxy: startHAProxy,
-		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
-			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1")
-		},
-	}}
+	settings := []string{"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1"}
 	var cases []edgeCase
 	for _, callCase := range variedCases {
 		cases = append(cases, callCase.edgeCase)
 	}
+	if *baseBinDir != "" {
+		compareEdges(t, cases, settings...)
+		return
+	}
+	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, startFuncs: map[string]func(
+		*testing.T, string,
+	) *proxyTarget{
+		nginx: withoutTLS(startNginx), haproxy: withoutTLS(startHAProxy),
+		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
+			return startEdge(t, "", backend, 1, settings...)
+		},
+	}}
 	if !b.runCases(t, cases...) || len(b.results[nginx]) == 0 {
 		return
 	}
@@ -108,20 +112,21 @@ func TestBenchEdgeIdleConnections(t *testing.T) {
 		addedMiBByEventLoop[false]-minSavingMiB, 1)
 }
 
-// TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 100 others that read
+// TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 1,000 others that read
 // large responses slowly.
 func TestBenchEdgeSlowReaders(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
+	const slowReaders = 1000
 	edge := startEdge(t, "", startBackend(t), 1)
 	var ratios []float64
 	var p99 [2][]float64 // in µs; index 0 without slow readers, 1 with them
 	for round := range *rounds {
 		for i := range 2 {
 			withSlowReaders := (round + i) % 2
-			t.Run(fmt.Sprint("round ", round+1, " slow ", 100*withSlowReaders), func(t *testing.T) {
-				for range 100 * withSlowReaders {
+			t.Run(fmt.Sprint("round ", round+1, " slow ", slowReaders*withSlowReaders), func(t *testing.T) {
+				for range slowReaders * withSlowReaders {
 					edge.readSlowly(t)
 				}
 				s := edge.measureLoad(t, 900, *measureDuration, edgeCases[0].call)
@@ -138,24 +143,31 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 		ratio, "<=1.20", ratio <= 1.2)
 }
 
-// readSlowly requests more data than the socket buffers hold, on a connection that the event loop serves. It
-// then reads 40 KB per second until the test ends.
+// readSlowly requests a large response and waits for its start. It then reads 4 KiB per second until the test
+// ends. Its segments have the size of Ethernet's, because on loopback the socket buffers would hold the whole
+// response.
 func (p *proxyTarget) readSlowly(t *testing.T) {
 	t.Helper()
-	c := dial(t, p.addr)
-	if err := c.roundTrip("GET", p.pathPrefix+"small", nil, 200); err != nil {
-		t.Fatal(err)
+	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1460)
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10)
+		})
+	}}
+	c, err := dialer.DialContext(t.Context(), "tcp", p.addr)
+	harness.Must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	_, err = fmt.Fprintf(c, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", p.pathPrefix, p.addr)
+	harness.Must(t, err)
+	buf := make([]byte, 4<<10)
+	_, err = c.Read(buf)
+	harness.Must(t, err)
+	if string(buf[:len("HTTP/1.1 200")]) != "HTTP/1.1 200" {
+		t.Fatalf("a slow reader gets %.40q", buf)
 	}
-	done := make(chan struct{})
-	t.Cleanup(func() { c.close(); <-done })
 	go func() {
-		defer close(done)
-		for range 16 {
-			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", p.pathPrefix, p.addr)
-		}
-		buf := make([]byte, 4<<10)
-		for tick := time.Tick(100 * time.Millisecond); ; <-tick {
-			if _, err := c.conn.Read(buf); err != nil {
+		for range time.Tick(time.Second) {
+			if _, err := c.Read(buf); err != nil {
 				return
 			}
 		}

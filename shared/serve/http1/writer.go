@@ -18,6 +18,9 @@ const (
 	maxBufferedBodyStartBytes = 2 << 10
 	// writeBufferSize is the size of the buffer in which a response is assembled, in bytes.
 	writeBufferSize = 4 << 10
+	// maxPendingBytes is how far that buffer grows, so that a body is sent in one write with the header and the
+	// chunk framing around it. It is the size of a TLS record.
+	maxPendingBytes = 16 << 10
 )
 
 var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
@@ -42,6 +45,8 @@ type Answer struct {
 	hasDate            bool
 	chunked            bool
 	closeAfterResponse bool
+	isHTTP10           bool // the request's version, which has no chunked encoding and closes by default
+	hasConnection      bool // a Connection field of the handler was written
 	hasTrailers        bool
 	trailerNames       []string // names declared in the Trailer field
 
@@ -68,6 +73,12 @@ func (w *Answer) Reset() {
 	*w = ResponseWriter{conn: w.conn, shuttingDown: w.shuttingDown, header: header, contentLength: -1}
 }
 
+// RespondTo adapts the response to the HTTP version and the Connection field of r. Call it before WriteHeader if r
+// comes from a parser with AllowClose.
+func (w *Answer) RespondTo(r *http.Request) {
+	w.isHTTP10, w.closeAfterResponse = r.ProtoMinor == 0, r.Close
+}
+
 // Header implements http.ResponseWriter.
 func (w *Answer) Header() http.Header { return w.header }
 
@@ -80,7 +91,11 @@ func (w *Answer) WriteHeader(status int) {
 		w.pooledBuffer = writeBuffers.Get().(*[]byte)
 		w.pendingOutput = (*w.pooledBuffer)[:0]
 	}
+	lineStart := len(w.pendingOutput)
 	w.pendingOutput = appendStatusLine(w.pendingOutput, status)
+	if w.isHTTP10 {
+		copy(w.pendingOutput[lineStart:], "HTTP/1.0")
+	}
 	if status < http.StatusOK { // informational: the final status follows
 		for name, values := range w.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
@@ -103,10 +118,12 @@ func (w *Answer) WriteHeader(status int) {
 		case "Transfer-Encoding":
 			continue
 		case "Connection":
-			if len(values) > 0 && values[0] == "close" {
-				w.closeAfterResponse = true
+			handlerCloses := len(values) > 0 && values[0] == "close"
+			w.closeAfterResponse = w.closeAfterResponse || handlerCloses
+			if w.closeAfterResponse && (!w.isHTTP10 || !handlerCloses) {
 				continue
 			}
+			w.hasConnection = true
 		case "Date":
 			w.hasDate = len(values) > 0
 		case "Content-Type":
@@ -155,9 +172,7 @@ func (w *Answer) declareTrailers(trailerFieldValues []string) {
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (w *Answer) allowsBody() bool {
-	return w.status != http.StatusNoContent && w.status != http.StatusNotModified
-}
+func (w *Answer) allowsBody() bool { return statusAllowsBody(w.status) }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
@@ -206,13 +221,18 @@ func (w *Answer) finishHeader(p []byte, isWholeBody bool) {
 		w.contentLength = int64(len(p))
 		w.pendingOutput = append(strconv.AppendInt(append(w.pendingOutput, "Content-Length: "...), w.contentLength, 10),
 			"\r\n"...)
+	case w.isHTTP10:
+		w.closeAfterResponse = true // the end of the connection is the end of the body
 	default:
 		w.chunked = true
 		w.pendingOutput = append(w.pendingOutput, "Transfer-Encoding: chunked\r\n"...)
 	}
 	w.closeAfterResponse = w.closeAfterResponse || w.shuttingDown.Load()
-	if w.closeAfterResponse {
+	switch {
+	case w.closeAfterResponse && !w.isHTTP10:
 		w.pendingOutput = append(w.pendingOutput, "Connection: close\r\n"...)
+	case !w.closeAfterResponse && w.isHTTP10 && !w.hasConnection:
+		w.pendingOutput = append(w.pendingOutput, "Connection: keep-alive\r\n"...)
 	}
 	w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 }
@@ -285,16 +305,31 @@ func (w *Answer) writeBody(p []byte) {
 	if w.chunked {
 		w.pendingOutput = append(strconv.AppendInt(w.pendingOutput, int64(len(p)), 16), "\r\n"...)
 	}
-	if len(w.pendingOutput)+len(p) <= writeBufferSize {
-		w.pendingOutput = append(w.pendingOutput, p...)
-	} else if w.err == nil {
-		pieces := net.Buffers{w.pendingOutput, p}
-		_, w.err = pieces.WriteTo(w.conn)
-		w.pendingOutput = w.pendingOutput[:0]
+	if len(w.pendingOutput)+len(p) > maxPendingBytes {
+		w.writeThrough(p)
+		return
 	}
+	w.pendingOutput = append(w.pendingOutput, p...)
 	if w.chunked {
 		w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 	}
+}
+
+// writeThrough sends the buffered output and p, followed by the end of the chunk if the response is chunked. On a
+// socket that takes one system call.
+func (w *Answer) writeThrough(p []byte) {
+	pieces := make(net.Buffers, 0, 3)
+	if len(w.pendingOutput) > 0 {
+		pieces = append(pieces, w.pendingOutput)
+	}
+	pieces = append(pieces, p)
+	if w.chunked {
+		pieces = append(pieces, []byte("\r\n"))
+	}
+	if w.err == nil {
+		_, w.err = pieces.WriteTo(w.conn)
+	}
+	w.pendingOutput = w.pendingOutput[:0]
 }
 
 // flush sends the buffered output.
@@ -358,7 +393,7 @@ var errResponseEnded = errors.New("response has already ended")
 // Drop abandons the response and releases its buffer. Later writes are discarded.
 func (w *Answer) Drop() {
 	// A buffer that has grown far beyond its initial size is left to the garbage collector.
-	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 4*writeBufferSize {
+	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 2*maxPendingBytes {
 		*w.pooledBuffer = w.pendingOutput[:0]
 		writeBuffers.Put(w.pooledBuffer)
 	}
