@@ -21,9 +21,7 @@ func (ct *connTracker) monitor(ctx context.Context, idleTimeout time.Duration) {
 		}
 		expired, nextScanAt := ct.findIdleExpired(now, idleTimeout)
 		for _, c := range expired {
-			if c.isIdleWithoutInput() {
-				c.closeIdle() // the goroutine that reads the connection will report StateClosed
-			}
+			c.closeIdle() // the goroutine that reads the connection will report StateClosed
 		}
 		if mustRescan {
 			return now

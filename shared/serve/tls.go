@@ -93,12 +93,16 @@ func (s *tlsStream) awaitInput() error {
 	return err
 }
 
-// closeIdle closes a fast path connection that is waiting for a request. With TLS it only interrupts the read, so
-// that the connection's goroutine sends the closing alert, which may block.
+// closeIdle closes a fast path connection that is waiting for a request, unless one has just arrived.
+//
+// With TLS it only interrupts the read, so that the connection's goroutine sends the closing alert, which may block.
+// Bytes that were already read do not keep such a connection open: they may be a key update or part of a record,
+// for which the read never returns.
 func (c *conn) closeIdle() {
-	if c.tls != nil {
+	switch {
+	case c.tls == nil && c.isIdleWithoutInput():
+		_ = c.Close()
+	case c.tls != nil && c.bytesReadAtIdle.Load() >= 0 && !c.hasUnreadInput():
 		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails only if closed
-		return
 	}
-	_ = c.Close()
 }

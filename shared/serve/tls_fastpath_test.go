@@ -235,6 +235,9 @@ func TestTLSFastPathKeepsInputOfWatchedConnection(t *testing.T) {
 		if got := c.readBody(); got != "GET /held" {
 			t.Fatalf("got %q", got)
 		}
+		if !pipelined { // a poll that is still running would take the next request for a pipelined one
+			s.waitForConn(t, "the connection is idle", isIdle)
+		}
 	}
 	if got := c.readBody(); got != "GET /next" {
 		t.Errorf("the pipelined request was read as %q", got)
@@ -269,6 +272,21 @@ func TestTLSFastPathClosesIdleConnectionWithAlert(t *testing.T) {
 	if socket.sawEOF { // after the alert, crypto/tls reads no further
 		t.Error("the connection ended without an alert")
 	}
+}
+
+func TestIncompleteTLSRecordDoesNotPreventIdleTimeout(t *testing.T) {
+	t.Parallel()
+	s := startTLSServer(t, Options{Handler: describeTLSRequest, IdleTimeout: 500 * time.Millisecond})
+	c := s.dial(t)
+	c.sendGet("/")
+	c.readBody()
+	testkit.Eventually(t, 20*time.Second, "the request has ended", s.conns.hasNoRequests)
+	const applicationDataRecord = 23
+	_, _ = c.Conn.(*tls.Conn).NetConn().Write([]byte{applicationDataRecord}) // fails if the timeout has passed
+	testkit.Eventually(t, 20*time.Second, "the connection is closed", func() bool {
+		open, _ := s.Conns()
+		return open == 0
+	})
 }
 
 func TestTLSFastPathEnforcesConnectionLimitAndDrains(t *testing.T) {
