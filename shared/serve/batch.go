@@ -31,6 +31,11 @@ type batchingConn struct {
 	writeErr error      // the first error in sending a batch
 }
 
+func newBatchingConn(c *conn) *batchingConn {
+	c.batching = &batchingConn{conn: c}
+	return c.batching
+}
+
 // Write implements net.Conn.
 func (b *batchingConn) Write(p []byte) (int, error) {
 	if !b.isHTTP2.Load() {
@@ -77,9 +82,31 @@ func (b *batchingConn) send(p []byte) {
 	}
 }
 
+// SetWriteDeadline implements net.Conn. Before it sets a deadline that has passed, it sends the batch under the
+// previous one. crypto/tls sets such a deadline right after it has written its closing alert.
+func (b *batchingConn) SetWriteDeadline(t time.Time) error {
+	if !t.IsZero() && time.Until(t) <= 0 {
+		b.flush()
+	}
+	return b.conn.SetWriteDeadline(t)
+}
+
+// hasUnsentOutput reports whether output is held back or being sent. It never blocks.
+func (b *batchingConn) hasUnsentOutput() bool {
+	if !b.mu.TryLock() {
+		return true
+	}
+	defer b.mu.Unlock()
+	return b.batch != nil
+}
+
 // Close implements net.Conn. It first sends the batch, which ends with TLS's closing alert.
 func (b *batchingConn) Close() error {
-	if b.isHTTP2.Load() && b.SetWriteDeadline(time.Now().Add(batchCloseTimeout)) == nil {
+	b.closed.Store(true) // so that conn.Close does not call this method again
+	if b.isHTTP2.Load() {
+		// A write deadline would not do, because net/http resets it after each of its writes.
+		timer := time.AfterFunc(batchCloseTimeout, func() { _ = b.conn.Close() })
+		defer timer.Stop()
 		b.flush()
 	}
 	return b.conn.Close()

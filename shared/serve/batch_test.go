@@ -29,7 +29,7 @@ func newBatchingPair(t *testing.T) (*batchingConn, net.Conn) {
 	}
 	t.Cleanup(func() { _, _ = peer.Close(), socket.Close() })
 	_ = peer.SetDeadline(time.Now().Add(time.Minute))
-	b := &batchingConn{conn: &conn{TCPConn: socket}}
+	b := newBatchingConn(&conn{TCPConn: socket})
 	b.isHTTP2.Store(true)
 	return b, peer
 }
@@ -91,4 +91,24 @@ func TestBatchedWritesTimeOutWhenPeerStopsReading(t *testing.T) {
 		}
 	}
 	t.Error("no write timed out")
+}
+
+func TestBatchSurvivesEndOfConnection(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*batchingConn){
+		"eviction": func(b *batchingConn) { _ = b.conn.Close() },
+		"deadline after the closing alert": func(b *batchingConn) {
+			_ = b.SetWriteDeadline(time.Now())
+			b.flush()
+			_ = b.Close()
+		},
+	} {
+		b, peer := newBatchingPair(t)
+		// This is the state after a Write whose goroutine has not run yet.
+		b.batch = append(make([]byte, 0, maxBatchBytes), "response"...)
+		end(b)
+		if got, err := io.ReadAll(peer); string(got) != "response" || err != nil {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
 }

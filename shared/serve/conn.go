@@ -24,9 +24,10 @@ import (
 // detached: its socket is taken out of Go's network poller and served by an EventLoop.
 type conn struct {
 	*net.TCPConn
-	remoteAddr net.Addr   // saved because a detached socket that was reset no longer knows its peer
-	tag        any        // see Server.Adopt
-	tls        *tlsStream // nil unless the fast path has accepted a TLS connection
+	remoteAddr net.Addr      // saved because a detached socket that was reset no longer knows its peer
+	tag        any           // see Server.Adopt
+	tls        *tlsStream    // nil unless the fast path has accepted a TLS connection
+	batching   *batchingConn // the layer between tls and this conn; nil if tls is
 
 	bytesRead        atomic.Int64 // total since this conn was created
 	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle
@@ -122,7 +123,12 @@ func (c *conn) RemoteAddr() net.Addr { return c.remoteAddr }
 // Close implements net.Conn. If the client may still be sending, the rest of its input is discarded in the
 // background before the socket is closed (a lingering close). A second Close closes the socket at once.
 func (c *conn) Close() error {
-	c.closed.Store(true)
+	wasClosed := c.closed.Swap(true)
+	if !wasClosed && c.batching != nil && c.batching.hasUnsentOutput() {
+		// An HTTP/2 connection counts as idle before its last response has left the batch.
+		go func() { _ = c.batching.Close() }()
+		return nil
+	}
 	if detached := c.detachedConn.Load(); detached != nil {
 		detached.shutDownSocket()
 		return nil

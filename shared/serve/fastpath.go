@@ -83,7 +83,7 @@ func (p *fastPath) acceptLoop(listener net.Listener) {
 		default:
 			tracked := c.(*conn) // both listeners return only this type
 			if p.tlsConfig != nil && listener != p.server.adopted {
-				tracked.tls = &tlsStream{Conn: tls.Server(&batchingConn{conn: tracked}, p.tlsConfig), socket: tracked}
+				tracked.tls = &tlsStream{Conn: tls.Server(newBatchingConn(tracked), p.tlsConfig), socket: tracked}
 			}
 			p.server.conns.setState(tracked, http.StateNew)
 			p.connGoroutines.Go(func() { p.serve(tracked, nil) })
