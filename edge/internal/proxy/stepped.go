@@ -1,11 +1,15 @@
 package proxy
 
 import (
+	"bytes"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
@@ -45,6 +49,8 @@ type CallCodec struct {
 	chunks         upstream.ChunkDecoder
 	writer         *http1.ResponseWriter
 	output         outputConn // receives what writer writes
+	lastHeader     translatedHeader
+	unsentHeader   []byte // the header of a response with a length, until AppendBody returns it
 }
 
 // ResponseInfo describes a response that a CallCodec translates.
@@ -57,9 +63,35 @@ type ResponseInfo struct {
 	CanReuseReplicaConn, CanReuseCallerConn bool
 }
 
+// translatedHeader is the header of a response with a length, together with all inputs of its translation. The
+// translation is deterministic, so the next response with the same inputs reuses it.
+type translatedHeader struct {
+	received   []byte      // empty if the header must not be reused
+	edgeHeader http.Header // fields that the edge set before forwarding
+	inputs     translationInputs
+
+	encoded       []byte
+	response      ResponseInfo
+	contentLength int64
+}
+
+// translationInputs holds the comparable inputs of a translatedHeader.
+type translationInputs struct {
+	rewriter     header.LocationRewriter
+	dateUnix     int64 // the second in the Date field
+	protoMinor   int
+	callerCloses bool
+}
+
+// maxCopiedPayloadBytes is the largest payload that is cheaper to copy than to write as a piece of its own.
+const maxCopiedPayloadBytes = 2 << 10
+
 // Output is a part of a response for the caller, in three pieces: what precedes the payload, the payload, and
 // what follows it. A small payload is copied into the first piece instead.
 type Output [3][]byte
+
+// Len returns the total size in bytes.
+func (o *Output) Len() int { return len(o[0]) + len(o[1]) + len(o[2]) }
 
 // outputConn is a net.Conn that collects what is written to it, without copying the payload.
 type outputConn struct {
@@ -84,7 +116,7 @@ var neverShuttingDown atomic.Bool
 
 // NewCallCodec returns a CallCodec. Call ResetResponseWriter before each call.
 func NewCallCodec() *CallCodec {
-	s := &CallCodec{}
+	s := &CallCodec{lastHeader: translatedHeader{edgeHeader: http.Header{}}}
 	s.yieldFields, s.writer = s.exchange.yieldHeaderFields, http1.NewResponseWriter(&s.output, &neverShuttingDown)
 	return s
 }
@@ -110,17 +142,40 @@ func (s *CallCodec) AppendRequest(b []byte, r *http.Request, c *Call) (_ []byte,
 // BeginResponse translates the response header at the start of received, and returns its size. If ok is false,
 // nothing has changed: a size of zero means that the header is incomplete, and any other that the call must
 // continue in Serve.
-func (s *CallCodec) BeginResponse(received []byte) (headerSize int, ok bool) {
+func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize int, ok bool) {
+	x, last := &s.exchange, &s.lastHeader
+	x.rewriter.ReplicaAddr = x.lease.Address
+	inputs := translationInputs{x.rewriter, now.Unix(), x.inbound.ProtoMinor, x.inbound.Close}
+	if len(last.received) > 0 && bytes.HasPrefix(received, last.received) && last.inputs == inputs &&
+		x.OnResponse == nil && maps.EqualFunc(last.edgeHeader, x.respHeader, slices.Equal) {
+		x.lease.MarkResponded()
+		x.lease.MarkStreaming()
+		s.Response, s.remainingBytes, s.unsentHeader = last.response, last.contentLength, last.encoded
+		return len(last.received), true
+	}
 	received = received[:min(len(received), MaxEventLoopHeaderBytes)]
 	resp, headerSize := s.parser.ReadHeader(received) //nolint:bodyclose // it has no reader
 	if resp == nil {
 		return headerSize, false
 	}
 	s.Response = ResponseInfo{Status: resp.StatusCode, CanReuseReplicaConn: !resp.Close}
-	s.remainingBytes, s.chunks = resp.ContentLength, upstream.ChunkDecoder{}
-	_ = s.exchange.processResponseHeader(resp.Header) // cannot fail without a timer
-	s.writer.RespondTo(s.exchange.inbound)
+	s.remainingBytes, s.chunks, last.received = resp.ContentLength, upstream.ChunkDecoder{}, last.received[:0]
+	clear(last.edgeHeader)
+	maps.Copy(last.edgeHeader, x.respHeader)
+	_ = x.processResponseHeader(resp.Header) // cannot fail without a timer
+	s.writer.RespondTo(x.inbound)
 	_, _ = writeHeaderAndBufferedBody(s.writer, resp) // writes no body
+	if resp.ContentLength < 0 {
+		return headerSize, true // the writer finishes the header when it knows how the body begins
+	}
+	s.output = outputConn{bytes: last.encoded[:0]}
+	_ = s.writer.FlushError() // in-memory writes cannot fail
+	s.writer.Drop()           // the body needs no framing
+	s.Response.CanReuseCallerConn, s.unsentHeader = !x.inbound.Close, s.output.bytes
+	last.inputs, last.encoded, last.response, last.contentLength = inputs, s.unsentHeader, s.Response, resp.ContentLength
+	if x.OnResponse == nil {
+		last.received = append(last.received, received[:headerSize]...)
+	}
 	return headerSize, true
 }
 
@@ -132,8 +187,24 @@ func (s *CallCodec) AppendBody(b, received []byte) (_ []byte, output Output, err
 	if err != nil {
 		return b, output, err
 	}
-	s.output = outputConn{bytes: b, payload: payload, payloadOffset: -1}
 	s.Response.BodyBytes += int64(len(payload))
+	if !s.Response.IsComplete {
+		s.recordStreamActivity(len(payload) > 0)
+	}
+	if s.remainingBytes < 0 {
+		b, output = s.appendChunk(b, payload)
+		return b, output, nil
+	}
+	b, s.unsentHeader = append(b, s.unsentHeader...), nil
+	if len(payload) <= maxCopiedPayloadBytes {
+		b, payload = append(b, payload...), nil
+	}
+	return b, Output{b, payload}, nil
+}
+
+// appendChunk frames the next payload of a body of unknown length, and ends the body if it is complete.
+func (s *CallCodec) appendChunk(b, payload []byte) ([]byte, Output) {
+	s.output = outputConn{bytes: b, payload: payload, payloadOffset: -1}
 	_, _ = s.writer.Write(payload) // in-memory writes cannot fail
 	if !s.Response.IsComplete || len(s.chunks.Trailer) > 0 {
 		_ = s.writer.FlushError()
@@ -143,15 +214,13 @@ func (s *CallCodec) AppendBody(b, received []byte) (_ []byte, output Output, err
 			s.writer.Header()[http.TrailerPrefix+name] = values
 		}
 		s.Response.CanReuseCallerConn = s.writer.End()
-	} else {
-		s.recordStreamActivity(len(payload) > 0)
 	}
 	b, payloadOffset := s.output.bytes, s.output.payloadOffset
 	s.output = outputConn{}
 	if payloadOffset < 0 {
-		return b, Output{b}, nil
+		return b, Output{b}
 	}
-	return b, Output{b[:payloadOffset], payload, b[payloadOffset:]}, nil
+	return b, Output{b[:payloadOffset], payload, b[payloadOffset:]}
 }
 
 // decodeBody returns the payload in received, and notes whether the response is complete.

@@ -5,6 +5,7 @@ package http1
 
 import (
 	"bytes"
+	"encoding/binary"
 	"net/http"
 	"net/textproto"
 	"strings"
@@ -111,6 +112,14 @@ func ParseField(line string) (name, value string, ok bool) {
 
 // IsPrintable reports whether s contains only visible ASCII characters, spaces and tabs.
 func IsPrintable(s string) bool {
+	// Skip eight bytes at a time. A byte's top bit is set in the result if the byte is below ' ' or above '~'.
+	const eachByte = 0x0101010101010101
+	for ; len(s) >= 8; s = s[8:] {
+		word := binary.LittleEndian.Uint64([]byte(s[:8]))
+		if (word|(word-' '*eachByte)|(word+eachByte))&(0x80*eachByte) != 0 {
+			break
+		}
+	}
 	for _, c := range []byte(s) {
 		if c < ' ' && c != '\t' || c > '~' {
 			return false

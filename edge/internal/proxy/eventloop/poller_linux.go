@@ -159,10 +159,24 @@ func peek(fd int) (int, syscall.Errno) {
 	return socketIO(unix.SYS_RECVFROM, fd, peekBuf[:], unix.MSG_PEEK)
 }
 
-// writePieces writes the concatenation of pieces with one system call.
-func writePieces(fd int, pieces *proxy.Output) (int, syscall.Errno) {
-	if len(pieces[1])+len(pieces[2]) == 0 {
-		return write(fd, pieces[0])
+// writePieces writes the concatenation of pieces. If isLast is set and the socket takes all of it, the end of the
+// stream goes into the same packet, which saves both sides a packet and a wake-up.
+func writePieces(fd int, pieces *proxy.Output, isLast bool) (int, syscall.Errno) {
+	if !isLast {
+		return sendPieces(fd, pieces, unix.MSG_NOSIGNAL)
+	}
+	n, errno := sendPieces(fd, pieces, unix.MSG_NOSIGNAL|unix.MSG_MORE)
+	if n == pieces.Len() {
+		// Closing the socket would not do, because that discards unsent data if there is unread input.
+		_, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0)
+	}
+	return n, errno
+}
+
+// sendPieces sends the concatenation of pieces with one system call.
+func sendPieces(fd int, pieces *proxy.Output, flags uintptr) (int, syscall.Errno) {
+	if len(pieces[0]) == pieces.Len() {
+		return socketIO(unix.SYS_SENDTO, fd, pieces[0], flags)
 	}
 	var vectors [len(pieces)]unix.Iovec
 	for i, piece := range pieces {
@@ -172,7 +186,7 @@ func writePieces(fd int, pieces *proxy.Output) (int, syscall.Errno) {
 	message := unix.Msghdr{Iov: &vectors[0]}
 	message.SetIovlen(len(vectors))
 	n, _, errno := unix.RawSyscall(unix.SYS_SENDMSG, uintptr(fd),
-		uintptr(unsafe.Pointer(&message)), unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT) //nolint:gosec // the kernel only reads it
+		uintptr(unsafe.Pointer(&message)), flags|unix.MSG_DONTWAIT) //nolint:gosec // the kernel only reads it
 	if errno != 0 {
 		return -1, errno
 	}

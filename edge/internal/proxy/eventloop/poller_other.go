@@ -35,7 +35,7 @@ func (*poller) wake()                                    {}
 func (*poller) wait(time.Duration, bool) ([]event, bool) { return nil, false }
 func (*poller) close()                                   {}
 
-func read(int, []byte) (int, syscall.Errno)               { return -1, syscall.ENOSYS }
-func peek(int) (int, syscall.Errno)                       { return -1, syscall.ENOSYS }
-func writePieces(int, *proxy.Output) (int, syscall.Errno) { return -1, syscall.ENOSYS }
-func write(int, []byte) (int, syscall.Errno)              { return -1, syscall.ENOSYS }
+func read(int, []byte) (int, syscall.Errno)                     { return -1, syscall.ENOSYS }
+func peek(int) (int, syscall.Errno)                             { return -1, syscall.ENOSYS }
+func writePieces(int, *proxy.Output, bool) (int, syscall.Errno) { return -1, syscall.ENOSYS }
+func write(int, []byte) (int, syscall.Errno)                    { return -1, syscall.ENOSYS }

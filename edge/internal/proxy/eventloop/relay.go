@@ -76,7 +76,7 @@ func (l *loop) readResponse(c *callerConn) {
 // read from the replica.
 func (l *loop) relayHeader(c *callerConn, received []byte) (inProgress bool) {
 	x := c.exchange
-	headerSize, ok := x.codec.BeginResponse(received)
+	headerSize, ok := x.codec.BeginResponse(received, l.now)
 	if ok {
 		x.phase, x.rawResponse = relayingBody, nil
 		l.relayCount++
@@ -126,11 +126,12 @@ func (l *loop) relayBody(c *callerConn, received []byte) (inProgress bool) {
 // writeOutput writes to the caller, and keeps what the socket does not take as the exchange's backlog. It returns
 // false if the connection has failed.
 func (l *loop) writeOutput(c *callerConn, output *proxy.Output) bool {
-	size := len(output[0]) + len(output[1]) + len(output[2])
+	size := output.Len()
 	if size == 0 {
 		return true
 	}
-	n, errno := writePieces(c.FD, output)
+	isLast := c.exchange.phase == flushing && !c.exchange.codec.Response.CanReuseCallerConn
+	n, errno := writePieces(c.FD, output, isLast)
 	if n == size || errno != 0 && errno != syscall.EAGAIN {
 		return n == size
 	}

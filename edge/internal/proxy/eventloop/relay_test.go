@@ -2,6 +2,7 @@ package eventloop_test
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -102,7 +103,7 @@ func TestCallerDisconnectEndsSilentStream(t *testing.T) {
 	s.relayEvent(t)
 	_ = s.client.Close()
 	_ = s.replica.SetDeadline(time.Now().Add(20 * time.Second))
-	if _, err := s.replica.Read(make([]byte, 1)); err != io.EOF {
+	if _, err := s.replica.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the replica reads %v", err)
 	}
 	s.waitUntilIdle(t)
@@ -115,7 +116,7 @@ func TestReplicaDisconnectAbortsStream(t *testing.T) {
 	s := startEventStream(t, function.Specification{})
 	s.relayEvent(t)
 	_ = s.replica.Close()
-	if _, err := io.ReadAll(s.body); err != io.ErrUnexpectedEOF {
+	if _, err := io.ReadAll(s.body); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("the caller reads %v", err)
 	}
 	s.waitUntilIdle(t)
@@ -206,7 +207,7 @@ func TestSlowReadersNeedBoundedMemory(t *testing.T) { // not parallel: measures 
 		_ = c.SetWriteDeadline(time.Time{})
 		_, _ = c.Write(body[sent:])
 	}))
-	e.setFunction("app", function.Specification{CallerIdleTimeout: function.Never})
+	e.setFunction("app", function.Specification{CallerIdleTimeout: function.NoTimeout})
 	bytesBefore := liveBytes()
 	var lastBody io.Reader
 	for range readerCount {

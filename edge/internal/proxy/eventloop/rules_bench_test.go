@@ -38,7 +38,7 @@ func BenchmarkCallWithoutIO(b *testing.B) {
 		r = e.API.AdmitSyncCall(codec.ResetResponseWriter(), r, &info)
 		call, _ := e.Calls.TryBeginCall(r, &info)
 		buffer, _ = codec.AppendRequest(buffer[:0], r, &call)
-		headerSize, _ := codec.BeginResponse(response)
+		headerSize, _ := codec.BeginResponse(response, info.ReceivedAt)
 		buffer, _, _ = codec.AppendBody(buffer[:0], response[headerSize:])
 		codec.EndCall()
 		e.API.EndAdmittedCall(r, &info, codec.Response.Status, codec.Response.BodyBytes, codec.Response.IsComplete)

@@ -119,7 +119,7 @@ func (d *ChunkDecoder) parseSizeLine(line []byte) error {
 		return errMalformedChunk
 	}
 	size, err := strconv.ParseUint(string(digits), 16, 64)
-	//nolint:gosec // net/http lets the sum overflow in the same way
+	// For a huge size the sum overflows, in the same way as in net/http.
 	d.overhead = max(d.overhead+int64(len(line))-freeOverheadPerChunk-2*int64(size), 0)
 	if err != nil || d.overhead > maxChunkOverhead {
 		return errMalformedChunk
