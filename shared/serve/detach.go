@@ -14,15 +14,16 @@ import (
 type EventLoop interface {
 	// Park moves an idle connection into the event loop, which serves its next requests.
 	Park(*DetachedConn)
-	// Recall gives all connections back to the server, and waits until that is done. Connections passed to
-	// Park afterwards are given back immediately.
+	// Recall gives all connections back to the server, and waits until that is done. A connection whose
+	// response has begun may stay in the event loop until that response ends. Connections passed to Park
+	// afterwards are given back immediately.
 	Recall()
 }
 
 // MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
 // the event loop after the response.
 func MarkDetachable(r *http.Request) {
-	if c := requestConn(r); c != nil && c.onFastPath.Load() {
+	if c := requestConn(r); c != nil && c.onFastPath.Load() && c.tls == nil {
 		c.detachable = true
 	}
 }
@@ -175,10 +176,12 @@ func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 	old := d.conn
 	c := &conn{
 		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer, tag: old.tag,
-		servedOnFastPath: true, crlfSkipper: old.crlfSkipper, readAhead: readAhead,
+		servedOnFastPath: old.servedOnFastPath || d.requestCount > 0 || finishRequest != nil,
+		crlfSkipper:      old.crlfSkipper, readAhead: readAhead,
 		detachBackoff: old.detachBackoff.afterReattach(d.requestCount),
 	}
 	c.onFastPath.Store(true)
+	c.bytesRead.Store(int64(len(readAhead))) // so that the connection does not count as unused
 	if stillOpen := d.fastPath.server.conns.replace(old, c); !stillOpen || err != nil {
 		_ = c.Close()
 	}
