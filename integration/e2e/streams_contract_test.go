@@ -267,6 +267,11 @@ func testInvalidStreamInput(s streamClient) {
 	s.expect(400, "POST /data/streams/orders/functions/billing/replay?from=tomorrow", "24h")
 	s.expect(404, "GET /data/streams/orders/nonsense")
 	s.expect(405, "GET /publish-stream/orders")
+
+	// An invalid stream annotation starts no subscription, but the function is served.
+	s.await(200, "GET /explain/typo", "SlimFaas/StreamMaxAge=", "expected a duration")
+	s.await(200, "GET /function/typo/")
+	s.expect(404, "GET /data/streams/mistyped/functions/typo")
 }
 
 func testStreamExplanations(s streamClient) {

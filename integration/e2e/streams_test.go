@@ -50,6 +50,7 @@ func TestStreams(t *testing.T) {
 		"patient": {"SubscribeStream": "callbacks,Private:private-callbacks,Private:disputed"},
 		"short":   {"SubscribeStream": "short,Public:disputed", "StreamMaxLength": "3"},
 		"late":    {},
+		"typo":    {"SubscribeStream": "mistyped", "StreamMaxAge": "tomorrow"},
 		"hidden":  {"DefaultVisibility": "Private"},
 		"guarded": {"PathsStartWithVisibility": "Private:/admin"},
 	} {

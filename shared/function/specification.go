@@ -36,7 +36,7 @@ type Specification struct {
 	// SubscribeStreams lists the streams whose messages the function receives, each of them once.
 	SubscribeStreams []StreamSubscription `json:"SubscribeStreams,omitempty"`
 	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
-	// annotation is misspelled or an older scaler wrote the specification. Only the scaler needs it.
+	// annotation is invalid or misspelled, or an older scaler wrote the specification. Only the scaler needs it.
 	StreamsUnknown bool `json:"-"`
 	// JoinsStreamsOnly (extension) is true for an external worker with subscriptions. It may join public streams,
 	// but neither creates a stream nor changes its retention.

@@ -62,7 +62,22 @@ func (s *Specification) StreamSubscription(name string) (StreamSubscription, boo
 }
 
 // readStreams reads the stream annotations into spec, whose DefaultVisibility and TCPOnly must be set.
+//
+// An invalid value causes a warning and sets StreamsUnknown, which leaves the subscriptions as they are. It does not
+// stop the function, because earlier releases ignored these annotations and ran the function with any value.
 func (a annotationSet) readStreams(spec *Specification) {
+	var found diagnostics
+	annotationSet{a.values, &found}.readStreamValues(spec)
+	for _, problem := range found.allProblems() {
+		a.diag.addWarning("stream subscriptions are not updated: %s", problem)
+	}
+	for _, warning := range found.warnings {
+		a.diag.addWarning("%s", warning)
+	}
+	spec.StreamsUnknown = len(found.problems) > 0 || a.hasMisspelledStreamKey()
+}
+
+func (a annotationSet) readStreamValues(spec *Specification) {
 	const key = AnnotationSubscribeStream
 	maxAge := cmp.Or(a.readDuration(AnnotationStreamMaxAge), DefaultStreamMaxAge)
 	maxLength := a.whole(AnnotationStreamMaxLength, DefaultStreamMaxLength, atLeast(1, ""))
@@ -78,6 +93,7 @@ func (a annotationSet) readStreams(spec *Specification) {
 			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:", StreamNameRule)
 		case isRepeated && earlier.Visibility != visibility:
 			a.diag.addProblem(key, item, "one visibility for the stream %s, which is listed twice", name)
+			spec.SubscribeStreams[slices.Index(spec.SubscribeStreams, earlier)].Visibility = Private
 		case !isRepeated:
 			spec.SubscribeStreams = append(spec.SubscribeStreams, StreamSubscription{
 				Name: name, Visibility: visibility, MaxAgeSeconds: int(maxAge / time.Second), MaxLength: maxLength,
@@ -94,7 +110,6 @@ func (a annotationSet) readStreams(spec *Specification) {
 			a.diag.addWarning("%s has no effect: it applies to the streams in %s, which is not set", retentionKey, key)
 		}
 	}
-	spec.StreamsUnknown = a.hasMisspelledStreamKey()
 }
 
 // hasMisspelledStreamKey reports whether an unknown annotation resembles one of the stream annotations.

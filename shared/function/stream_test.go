@@ -28,7 +28,7 @@ func TestStreamSubscriptions(t *testing.T) {
 	}
 }
 
-func TestInvalidStreamAnnotationsAreProblems(t *testing.T) {
+func TestInvalidStreamAnnotationsLeaveFunctionRunning(t *testing.T) {
 	for _, c := range [][2]string{
 		{AnnotationStreamMaxAge, "tomorrow"}, {AnnotationStreamMaxAge, "0"}, {AnnotationStreamMaxAge, "-5m"},
 		{AnnotationStreamMaxLength, "0"}, {AnnotationStreamMaxLength, "many"},
@@ -38,9 +38,16 @@ func TestInvalidStreamAnnotationsAreProblems(t *testing.T) {
 	} {
 		annotations := map[string]string{AnnotationSubscribeStream: "orders"}
 		annotations[c[0]] = c[1]
-		_, problems := Parse("billing", annotations)
-		if len(problems) != 1 || problems[0].Key != c[0] || problems[0].Want == "" {
-			t.Errorf("%s=%q: problems %v", c[0], c[1], problems)
+		spec, problems := Parse("billing", annotations)
+		if len(problems) > 0 || !spec.StreamsUnknown {
+			t.Errorf("%s=%q: problems %v, StreamsUnknown is %t", c[0], c[1], problems, spec.StreamsUnknown)
+		}
+		warnings := Warnings("billing", annotations)
+		if len(warnings) != 1 || !strings.Contains(warnings[0], c[0]+"=") || !strings.Contains(warnings[0], ": expected ") {
+			t.Errorf("%s=%q: warnings %q", c[0], c[1], warnings)
+		}
+		if ambiguous, ok := spec.StreamSubscription("a"); ok && ambiguous.Visibility != Private {
+			t.Errorf("%s=%q makes the stream public", c[0], c[1])
 		}
 	}
 }

@@ -21,9 +21,10 @@ services:
 	if err != nil {
 		t.Fatal(err)
 	}
+	const prefix = "billing: warning: stream subscriptions are not updated: "
 	for _, want := range []string{
-		`billing: SlimFaas/StreamMaxAge="tomorrow": expected a duration`,
-		`billing: SlimFaas/StreamMaxLength="0": expected a whole number, at least 1`,
+		prefix + `SlimFaas/StreamMaxAge="tomorrow": expected a duration`,
+		prefix + `SlimFaas/StreamMaxLength="0": expected a whole number, at least 1`,
 	} {
 		if len(r.Findings) != 2 || !strings.Contains(fmt.Sprint(r.Findings), want) {
 			t.Errorf("findings %v, want two, one with %q", r.Findings, want)
