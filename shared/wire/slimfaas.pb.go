@@ -2358,15 +2358,17 @@ func (*DeliverDown_NotLeader) isDeliverDown_Down() {}
 func (*DeliverDown_Slots) isDeliverDown_Down() {}
 
 type Hello struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Incarnation   string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Capacity      *Capacity              `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
-	Held          []*Held                `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
-	Slots         *SlotReport            `protobuf:"bytes,6,opt,name=slots,proto3" json:"slots,omitempty"` // for every function for which the edge holds or wants slots
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Incarnation string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Address     string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	Capacity    *Capacity              `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	Held        []*Held                `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
+	Slots       *SlotReport            `protobuf:"bytes,6,opt,name=slots,proto3" json:"slots,omitempty"` // for every function for which the edge holds or wants slots
+	// supports_streams is true if the edge applies the access rules of stream messages. No other edge is given one.
+	SupportsStreams bool `protobuf:"varint,7,opt,name=supports_streams,json=supportsStreams,proto3" json:"supports_streams,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -2439,6 +2441,13 @@ func (x *Hello) GetSlots() *SlotReport {
 		return x.Slots
 	}
 	return nil
+}
+
+func (x *Hello) GetSupportsStreams() bool {
+	if x != nil {
+		return x.SupportsStreams
+	}
+	return false
 }
 
 // Capacity is the maximum number of grants that the edge holds, over all functions. It is 0 with EDGE_DELIVER=false.
@@ -9637,14 +9646,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"not_leader\x18\a \x01(\v2\x16.slimfaas.v1.NotLeaderH\x00R\tnotLeader\x12.\n" +
 	"\x05slots\x18\b \x01(\v2\x16.slimfaas.v1.SlotOrderH\x00R\x05slotsB\x06\n" +
-	"\x04down\"\xe0\x01\n" +
+	"\x04down\"\x8b\x02\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x121\n" +
 	"\bcapacity\x18\x04 \x01(\v2\x15.slimfaas.v1.CapacityR\bcapacity\x12%\n" +
 	"\x04held\x18\x05 \x03(\v2\x11.slimfaas.v1.HeldR\x04held\x12-\n" +
-	"\x05slots\x18\x06 \x01(\v2\x17.slimfaas.v1.SlotReportR\x05slots\"%\n" +
+	"\x05slots\x18\x06 \x01(\v2\x17.slimfaas.v1.SlotReportR\x05slots\x12)\n" +
+	"\x10supports_streams\x18\a \x01(\bR\x0fsupportsStreams\"%\n" +
 	"\bCapacity\x12\x19\n" +
 	"\bmax_held\x18\x01 \x01(\rR\amaxHeld\",\n" +
 	"\x04Held\x12\x0e\n" +

@@ -118,8 +118,10 @@ type Publisher struct {
 	// headers, so that an older edge sends them to nobody.
 	Credentials          []*Header `protobuf:"bytes,2,rep,name=credentials" json:"credentials,omitempty"`
 	CredentialsNamespace string    `protobuf:"bytes,3,opt,name=credentials_namespace,json=credentialsNamespace" json:"credentials_namespace,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// subscribed_by_annotation is not stored. The leader sets it in a grant, unless an operator subscribed the function.
+	SubscribedByAnnotation bool `protobuf:"varint,4,opt,name=subscribed_by_annotation,json=subscribedByAnnotation" json:"subscribed_by_annotation,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Publisher) Reset() {
@@ -171,6 +173,13 @@ func (x *Publisher) GetCredentialsNamespace() string {
 		return x.CredentialsNamespace
 	}
 	return ""
+}
+
+func (x *Publisher) GetSubscribedByAnnotation() bool {
+	if x != nil {
+		return x.SubscribedByAnnotation
+	}
+	return false
 }
 
 // StoredAnswer is a function's response, kept for its caller to read later. Only edges read it.
@@ -305,11 +314,12 @@ const file_stored_proto_rawDesc = "" +
 	"\x05query\x18\x03 \x01(\tR\x05query\x12-\n" +
 	"\aheaders\x18\x04 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
 	"\x04body\x18\x05 \x01(\fR\x04body\x124\n" +
-	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\"\x93\x01\n" +
+	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\"\xcd\x01\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
 	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +
-	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\"\x83\x01\n" +
+	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\x128\n" +
+	"\x18subscribed_by_annotation\x18\x04 \x01(\bR\x16subscribedByAnnotation\"\x83\x01\n" +
 	"\fStoredAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12-\n" +
 	"\aheaders\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +

@@ -277,7 +277,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 	}
 	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.NewSignal(), sentCapacity: d.capacityLocked()}
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
-		Name: d.opts.EdgeName, Incarnation: d.incarnation, Address: d.opts.Address,
+		Name: d.opts.EdgeName, Incarnation: d.incarnation, Address: d.opts.Address, SupportsStreams: true,
 		// Held tells the leader which attempts this edge still has from earlier streams.
 		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listAttempts(d.heldAttempts, d.expectedFirstAttempts),
 		// The argument true includes unchanged functions, because the leader may be new.

@@ -33,11 +33,14 @@ func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecor
 	if publisher.GetCredentialsNamespace() == record.GetNamespace() {
 		stored.Headers = append(stored.Headers, publisher.GetCredentials()...)
 	}
-	if !publisher.GetExternal() || !record.GetListsStreams() {
+	if !publisher.GetExternal() {
 		return true
 	}
 	if subscription, ok := spec.StreamSubscription(headerValue(stored, wire.HeaderStreamName)); ok {
 		return subscription.Visibility == function.Public
+	}
+	if publisher.GetSubscribedByAnnotation() && !record.GetListsStreams() {
+		return true // the annotation that admitted the public stream still applies, though the record lacks it
 	}
 	return spec.PathVisibility(stored.GetPath()) == function.Public && !spec.RequireKey
 }

@@ -50,3 +50,22 @@ func TestExternalMessageReachesOnlyPublicSubscribers(t *testing.T) {
 		}
 	}
 }
+
+// A record lists no streams after a typo, and while an older scaler leads. That must open no private function.
+func TestIncompleteRecordAdmitsOnlyDeclaredSubscriptions(t *testing.T) {
+	for _, c := range []struct {
+		streams            string
+		byAnnotation, want bool
+	}{{"", true, true}, {"", false, false}, {"Private:orders", true, false}, {"Public:orders", false, true}} {
+		spec, _ := function.Parse("billing", map[string]string{
+			function.AnnotationSubscribeStream: c.streams, function.AnnotationDefaultVisibility: "Private",
+		})
+		stored := &wire.StoredRequest{
+			Path: "/", Publisher: &wire.Publisher{External: true, SubscribedByAnnotation: c.byAnnotation},
+			Headers: []*wire.Header{{Name: wire.HeaderStreamName, Values: []string{"orders"}}},
+		}
+		if got := PrepareStreamMessage(stored, &wire.FunctionRecord{}, &spec); got != c.want {
+			t.Errorf("%+v: allowed is %t", c, got)
+		}
+	}
+}

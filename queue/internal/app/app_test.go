@@ -335,6 +335,7 @@ func (c *cluster) tryAttachEdge(
 	c.t.Cleanup(cancel)
 	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: name, Incarnation: incarnation, Capacity: &wire.Capacity{MaxHeld: capacity}, Held: runningAttempts,
+		SupportsStreams: true,
 	}}})
 	go func() {
 		defer close(edge.received)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callid"
 )
 
 // maxBatchCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
@@ -82,7 +83,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 	var grants []*pendingGrant
 	visitedCount := 0
 	for visitedCount < len(a.runnableQueues) && len(grants) < limit {
-		edge := a.pickEdge()
+		edge := a.pickEdge(false)
 		if edge == nil {
 			break
 		}
@@ -105,6 +106,13 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 			edge = workerEdge
 		}
 		q.dueCalls.Pop()
+		if callid.ID(call.id).IsStreamDelivery() {
+			edge = a.edgeForMessage(q, replica, edge)
+		}
+		if edge == nil {
+			a.postponeMessage(q, call, now)
+			continue
+		}
 		q.acquireSlot(replica)
 		edge.load++
 		pending := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: edge, spec: q.Spec}
@@ -116,12 +124,14 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 	return grants
 }
 
-// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full.
-func (a *assigner) pickEdge() *session {
+// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full. If needsStreams is
+// true, it considers only edges that support streams.
+func (a *assigner) pickEdge(needsStreams bool) *session {
 	var leastLoaded *session
 	for i := range a.connectedEdges {
 		edge := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
-		if edge.isExpiring || edge.stream == nil || edge.stream.closed || edge.load >= int(edge.capacity) {
+		if edge.isExpiring || edge.stream == nil || edge.stream.closed || edge.load >= int(edge.capacity) ||
+			needsStreams && !edge.supportsStreams {
 			continue
 		}
 		if leastLoaded == nil || edge.load < leastLoaded.load {

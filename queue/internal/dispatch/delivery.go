@@ -2,17 +2,19 @@ package dispatch
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // readPayload returns the stored request that an edge sends for an attempt. If the call delivers a stream message,
-// the request gets the headers that name the message. Since they are part of the request, edges of older releases
-// deliver them too.
-func (d *Dispatcher) readPayload(att *attempt, isForWorker bool) ([]byte, error) {
+// the request gets the headers that name the message. spec is nil if the function has left the table.
+func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isForWorker bool) ([]byte, error) {
 	payload, err := d.config.Raft.Payload(att.PayloadSeq())
 	delivery, isDelivery := stream.DeliveryOf(att.Call)
 	if err != nil || !isDelivery {
@@ -25,10 +27,31 @@ func (d *Dispatcher) readPayload(att *attempt, isForWorker bool) ([]byte, error)
 	if isForWorker && d.config.IsOpenToExternalWorkers(delivery) {
 		headers = append(headers, &wire.Header{Name: wire.HeaderEventPublic, Values: []string{"true"}})
 	}
-	// Decoding two concatenated protobuf messages merges their repeated fields.
-	payload, err = proto.MarshalOptions{}.MarshalAppend(payload, &wire.StoredRequest{Headers: headers})
+	publisher := &wire.Publisher{SubscribedByAnnotation: d.isSubscribedByAnnotation(att.Function, spec, delivery.Stream)}
+	// Decoding two concatenated protobuf messages merges their fields.
+	additions := &wire.StoredRequest{Headers: headers, Publisher: publisher}
+	payload, err = proto.MarshalOptions{}.MarshalAppend(payload, additions)
 	if err != nil {
 		return nil, fmt.Errorf("adding the headers of a stream message: %w", err)
 	}
 	return payload, nil
+}
+
+// isSubscribedByAnnotation reports whether a function's subscription comes from its annotation, and not from an
+// operator's request. spec lacks the stream if the annotation has a typo, or while an older scaler leads.
+func (d *Dispatcher) isSubscribedByAnnotation(storedName string, spec *function.Specification, name string) (ok bool) {
+	if spec != nil {
+		_, ok = spec.StreamSubscription(name)
+	}
+	if ok {
+		return true
+	}
+	d.config.Raft.View(func(m *fsm.Machine) {
+		if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil {
+			ok = slices.ContainsFunc(s.Subscribers(), func(sub stream.Subscriber) bool {
+				return sub.Function == storedName && sub.Settings.GetDeclared()
+			})
+		}
+	})
+	return ok
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -228,14 +229,16 @@ func (d *Dispatcher) writeLoop(
 // which is split into frames if it is large.
 func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.DeliverDown) error) error {
 	shouldSend, timeout := false, time.Duration(0)
-	var function, workload string
+	var functionName, workload string
 	var isForWorker bool
+	var spec *function.Specification
 	isLeader := d.withAssigner(a, func(now time.Time) {
 		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
 		// tableName is the name by which edges know the function. Workload is the name.namespace of its
 		// Kubernetes workload, or empty.
-		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
+		functionName, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 		_, isForWorker = att.functionQueue.WorkerSessions[att.Replica]
+		spec = att.functionQueue.Spec
 	})
 	if !isLeader {
 		return ErrNotLeading
@@ -244,7 +247,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
-	payload, err := d.readPayload(att, isForWorker)
+	payload, err := d.readPayload(att, spec, isForWorker)
 	if err != nil {
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) {
@@ -259,7 +262,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
 		// Fence is the fencing token that identifies the attempt.
-		Id: att.ID[:], Function: function, Workload: workload, Fence: att.Fence, Replica: att.Replica,
+		Id: att.ID[:], Function: functionName, Workload: workload, Fence: att.Fence, Replica: att.Replica,
 		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
 		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),
 		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.RetainResponse,
