@@ -99,7 +99,7 @@ func (e *fakeEdge) expectMessage(t *testing.T, messageID, body string) *wire.Gra
 	want := &wire.StoredRequest{Method: "POST", Path: "/new", Body: []byte(body), Headers: []*wire.Header{
 		{Name: "SlimFaas-Stream-Name", Values: []string{"orders"}},
 		{Name: "SlimFaas-Stream-Message-Id", Values: []string{messageID}},
-	}}
+	}, Publisher: &wire.Publisher{SubscribedByAnnotation: true}}
 	if err != nil || !proto.Equal(request, want) || !callid.ID(grant.GetId()).IsStreamDelivery() {
 		t.Fatalf("call %x delivers %v (%v), want %v", grant.GetId(), request, err, want)
 	}
