@@ -33,7 +33,7 @@ type StreamMetadata struct {
 // Subscription is the response of /data/streams/{stream}/functions/{function}.
 type Subscription struct {
 	Active     bool
-	Generation string
+	Generation string // of the stream
 	// StartSequence is the sequence number of the last message before the subscription began.
 	StartSequence, AcknowledgedThrough                uint64
 	Lag, PendingCount, FailedCount, RetentionGapCount uint64
