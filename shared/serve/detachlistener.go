@@ -93,17 +93,24 @@ func (p *fastPath) acceptOnEventLoop(loop AcceptingEventLoop, l *DetachedListene
 		p.server.httpServer.ErrorLog.Printf("http: Accept error: %v; retrying", err)
 		time.Sleep(reclaimRetryDelay)
 	}
-	wasEmpty := false
-	for deadline := time.Now().Add(backlogDrainTimeout); time.Now().Before(deadline); {
-		detached, _ := l.Accept() // after an error the backlog counts as empty
-		switch {
-		case detached != nil:
-			detached.Return(nil)
-		case wasEmpty:
+	for deadline := time.Now().Add(backlogDrainTimeout); ; {
+		time.Sleep(emptyBacklogTimeout)
+		// The backlog is emptied last, because on a busy machine the sleep may last beyond the deadline.
+		if l.returnBacklog() == 0 || time.Now().After(deadline) {
 			return
-		default:
-			time.Sleep(emptyBacklogTimeout)
 		}
-		wasEmpty = detached == nil
 	}
+}
+
+// returnBacklog accepts the waiting connections, gives them to the server's goroutines, and returns their number.
+func (l *DetachedListener) returnBacklog() (count int) {
+	const maxCount = 4096 // the default size of the backlog on Linux
+	for ; count < maxCount; count++ {
+		detached, _ := l.Accept() // after an error the backlog counts as empty
+		if detached == nil {
+			break
+		}
+		detached.Return(nil)
+	}
+	return count
 }
