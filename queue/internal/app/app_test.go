@@ -232,6 +232,7 @@ func (bearerToken) WrapStreamingHandler(next connect.StreamingHandlerFunc) conne
 func newID() []byte {
 	id := make([]byte, 16)
 	_, _ = rand.Read(id)
+	id[6] = id[6]&0x0f | 0x70 // UUID version 7, as edges assign; version 8 marks a stream delivery
 	return id
 }
 
