@@ -142,12 +142,14 @@ func floodStream(s harness.StreamClient, publishers, count, size int) {
 	request := fmt.Appendf(nil, "POST /publish-stream/%s HTTP/1.1\r\nHost: edge\r\nContent-Length: %d\r\n\r\n%s",
 		s.Stream, size, harness.RandomContent(size))
 	var taken atomic.Int64
+	var hasFailed atomic.Bool
 	var running sync.WaitGroup
 	for range publishers {
 		running.Go(func() {
 			conn, err := (&net.Dialer{}).DialContext(s.T.Context(), "tcp", strings.TrimPrefix(s.Cluster.URL(0), "http://"))
 			if err != nil {
 				s.T.Error(err)
+				hasFailed.Store(true)
 				return
 			}
 			defer conn.Close()
@@ -159,11 +161,12 @@ func floodStream(s harness.StreamClient, publishers, count, size int) {
 			}
 			if err != nil {
 				s.T.Errorf("publishing to %s: %v", s.Stream, err)
+				hasFailed.Store(true)
 			}
 		})
 	}
 	running.Wait()
-	if s.T.Failed() {
+	if hasFailed.Load() {
 		s.T.FailNow()
 	}
 }
