@@ -55,6 +55,8 @@ var (
 	dependentAnnotations = [][2]string{
 		{"SlimFaas/AsyncExcept:", "SlimFaas/AsyncPaths: /hooks"},
 		{"SlimFaas/AsyncPaths:", "SlimFaas/Host: shop.example.com"},
+		{"SlimFaas/ExclusiveMinStay:", "SlimFaas/ExclusiveGroup: gpu0"},
+		{"SlimFaas/ExclusiveMaxWait:", "SlimFaas/ExclusiveGroup: gpu0"},
 	}
 )
 
