@@ -120,7 +120,7 @@ var rolesByProcedure = map[string][]string{
 	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
 
 	wireconnect.WorkerServiceAwaitWorkerStreamsProcedure: {RoleEdge},
-	wireconnect.WorkerServiceWatchWorkersProcedure:  {RoleScaler},
+	wireconnect.WorkerServiceWatchWorkersProcedure:       {RoleScaler},
 
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},
 	wireconnect.AskServiceAskProcedure:      {RoleEdge},
