@@ -57,6 +57,8 @@ var (
 		{"SlimFaas/AsyncPaths:", "SlimFaas/Host: shop.example.com"},
 		{"SlimFaas/ExclusiveMinStay:", "SlimFaas/ExclusiveGroup: gpu0"},
 		{"SlimFaas/ExclusiveMaxWait:", "SlimFaas/ExclusiveGroup: gpu0"},
+		{"SlimFaas/StreamMaxAge:", "SlimFaas/SubscribeStream: orders"},
+		{"SlimFaas/StreamMaxLength:", "SlimFaas/SubscribeStream: orders"},
 	}
 )
 
