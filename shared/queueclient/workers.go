@@ -25,7 +25,7 @@ func (c *Client) AwaitWorkerStreams(
 ) (*wire.AwaitWorkerStreamsResponse, error) {
 	return callLeader(ctx, c, "waiting for a worker's subscriptions", wire.WorkerStreamsTimeout,
 		func(ctx context.Context, n *node) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
-			return n.workers.AwaitWorkerStreams(ctx, connect.NewRequest(r))
+			return n.streams.AwaitWorkerStreams(ctx, connect.NewRequest(r))
 		})
 }
 

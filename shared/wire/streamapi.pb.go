@@ -435,7 +435,7 @@ var File_streamapi_proto protoreflect.FileDescriptor
 
 const file_streamapi_proto_rawDesc = "" +
 	"\n" +
-	"\x0fstreamapi.proto\x12\vslimfaas.v1\x1a\task.proto\"\xfd\x01\n" +
+	"\x0fstreamapi.proto\x12\vslimfaas.v1\x1a\task.proto\x1a\rworkers.proto\"\xfd\x01\n" +
 	"\fStreamCaller\x12\x1a\n" +
 	"\boperator\x18\x01 \x01(\bR\boperator\x12\x1a\n" +
 	"\binternal\x18\x02 \x01(\bR\binternal\x12!\n" +
@@ -476,9 +476,10 @@ const file_streamapi_proto_rawDesc = "" +
 	"\x1cSTREAM_OPERATION_UNSUBSCRIBE\x10\n" +
 	"\x12\x1b\n" +
 	"\x17STREAM_OPERATION_REPLAY\x10\v\x12\"\n" +
-	"\x1eSTREAM_OPERATION_CHECK_PUBLISH\x10\f2X\n" +
+	"\x1eSTREAM_OPERATION_CHECK_PUBLISH\x10\f2\xbf\x01\n" +
 	"\rStreamService\x12G\n" +
-	"\fServeStreams\x12\x1a.slimfaas.v1.StreamRequest\x1a\x1b.slimfaas.v1.StreamResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
+	"\fServeStreams\x12\x1a.slimfaas.v1.StreamRequest\x1a\x1b.slimfaas.v1.StreamResponse\x12e\n" +
+	"\x12AwaitWorkerStreams\x12&.slimfaas.v1.AwaitWorkerStreamsRequest\x1a'.slimfaas.v1.AwaitWorkerStreamsResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
 
 var (
 	file_streamapi_proto_rawDescOnce sync.Once
@@ -495,12 +496,14 @@ func file_streamapi_proto_rawDescGZIP() []byte {
 var file_streamapi_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_streamapi_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_streamapi_proto_goTypes = []any{
-	(StreamOperation)(0),   // 0: slimfaas.v1.StreamOperation
-	(*StreamCaller)(nil),   // 1: slimfaas.v1.StreamCaller
-	(*PublishMessage)(nil), // 2: slimfaas.v1.PublishMessage
-	(*StreamRequest)(nil),  // 3: slimfaas.v1.StreamRequest
-	(*StreamResponse)(nil), // 4: slimfaas.v1.StreamResponse
-	(*AskResponse)(nil),    // 5: slimfaas.v1.AskResponse
+	(StreamOperation)(0),               // 0: slimfaas.v1.StreamOperation
+	(*StreamCaller)(nil),               // 1: slimfaas.v1.StreamCaller
+	(*PublishMessage)(nil),             // 2: slimfaas.v1.PublishMessage
+	(*StreamRequest)(nil),              // 3: slimfaas.v1.StreamRequest
+	(*StreamResponse)(nil),             // 4: slimfaas.v1.StreamResponse
+	(*AskResponse)(nil),                // 5: slimfaas.v1.AskResponse
+	(*AwaitWorkerStreamsRequest)(nil),  // 6: slimfaas.v1.AwaitWorkerStreamsRequest
+	(*AwaitWorkerStreamsResponse)(nil), // 7: slimfaas.v1.AwaitWorkerStreamsResponse
 }
 var file_streamapi_proto_depIdxs = []int32{
 	1, // 0: slimfaas.v1.PublishMessage.caller:type_name -> slimfaas.v1.StreamCaller
@@ -508,9 +511,11 @@ var file_streamapi_proto_depIdxs = []int32{
 	1, // 2: slimfaas.v1.StreamRequest.caller:type_name -> slimfaas.v1.StreamCaller
 	5, // 3: slimfaas.v1.StreamResponse.answer:type_name -> slimfaas.v1.AskResponse
 	3, // 4: slimfaas.v1.StreamService.ServeStreams:input_type -> slimfaas.v1.StreamRequest
-	4, // 5: slimfaas.v1.StreamService.ServeStreams:output_type -> slimfaas.v1.StreamResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
+	6, // 5: slimfaas.v1.StreamService.AwaitWorkerStreams:input_type -> slimfaas.v1.AwaitWorkerStreamsRequest
+	4, // 6: slimfaas.v1.StreamService.ServeStreams:output_type -> slimfaas.v1.StreamResponse
+	7, // 7: slimfaas.v1.StreamService.AwaitWorkerStreams:output_type -> slimfaas.v1.AwaitWorkerStreamsResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
 	4, // [4:4] is the sub-list for extension extendee
 	0, // [0:4] is the sub-list for field type_name
@@ -522,6 +527,7 @@ func file_streamapi_proto_init() {
 		return
 	}
 	file_ask_proto_init()
+	file_workers_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

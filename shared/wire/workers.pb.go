@@ -948,12 +948,11 @@ const file_workers_proto_rawDesc = "" +
 	"\x1cWORKER_VERDICT_CONFIGURATION\x10\x03\x12\x1c\n" +
 	"\x18WORKER_VERDICT_NAMESPACE\x10\x04\x12\x1f\n" +
 	"\x1bWORKER_VERDICT_STORED_CALLS\x10\x05\x12\"\n" +
-	"\x1eWORKER_VERDICT_STREAM_CONFLICT\x10\x062\xfb\x02\n" +
+	"\x1eWORKER_VERDICT_STREAM_CONFLICT\x10\x062\x94\x02\n" +
 	"\rWorkerService\x12V\n" +
 	"\rChangeWorkers\x12!.slimfaas.v1.ChangeWorkersRequest\x1a\".slimfaas.v1.ChangeWorkersResponse\x12S\n" +
 	"\fWatchWorkers\x12 .slimfaas.v1.WatchWorkersRequest\x1a!.slimfaas.v1.WatchWorkersResponse\x12V\n" +
-	"\rEndWorkerCall\x12!.slimfaas.v1.EndWorkerCallRequest\x1a\".slimfaas.v1.EndWorkerCallResponse\x12e\n" +
-	"\x12AwaitWorkerStreams\x12&.slimfaas.v1.AwaitWorkerStreamsRequest\x1a'.slimfaas.v1.AwaitWorkerStreamsResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
+	"\rEndWorkerCall\x12!.slimfaas.v1.EndWorkerCallRequest\x1a\".slimfaas.v1.EndWorkerCallResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
 
 var (
 	file_workers_proto_rawDescOnce sync.Once
@@ -998,13 +997,11 @@ var file_workers_proto_depIdxs = []int32{
 	4,  // 10: slimfaas.v1.WorkerService.ChangeWorkers:input_type -> slimfaas.v1.ChangeWorkersRequest
 	6,  // 11: slimfaas.v1.WorkerService.WatchWorkers:input_type -> slimfaas.v1.WatchWorkersRequest
 	8,  // 12: slimfaas.v1.WorkerService.EndWorkerCall:input_type -> slimfaas.v1.EndWorkerCallRequest
-	10, // 13: slimfaas.v1.WorkerService.AwaitWorkerStreams:input_type -> slimfaas.v1.AwaitWorkerStreamsRequest
-	5,  // 14: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
-	7,  // 15: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
-	9,  // 16: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
-	11, // 17: slimfaas.v1.WorkerService.AwaitWorkerStreams:output_type -> slimfaas.v1.AwaitWorkerStreamsResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
+	5,  // 13: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
+	7,  // 14: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
+	9,  // 15: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
+	13, // [13:16] is the sub-list for method output_type
+	10, // [10:13] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name

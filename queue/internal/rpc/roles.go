@@ -119,7 +119,7 @@ var rolesByProcedure = map[string][]string{
 	wireconnect.WorkerServiceChangeWorkersProcedure: {RoleEdge},
 	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
 
-	wireconnect.WorkerServiceAwaitWorkerStreamsProcedure: {RoleEdge},
+	wireconnect.StreamServiceAwaitWorkerStreamsProcedure: {RoleEdge},
 	wireconnect.WorkerServiceWatchWorkersProcedure:       {RoleScaler},
 
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},

@@ -38,12 +38,17 @@ const (
 	// StreamServiceServeStreamsProcedure is the fully-qualified name of the StreamService's
 	// ServeStreams RPC.
 	StreamServiceServeStreamsProcedure = "/slimfaas.v1.StreamService/ServeStreams"
+	// StreamServiceAwaitWorkerStreamsProcedure is the fully-qualified name of the StreamService's
+	// AwaitWorkerStreams RPC.
+	StreamServiceAwaitWorkerStreamsProcedure = "/slimfaas.v1.StreamService/AwaitWorkerStreams"
 )
 
 // StreamServiceClient is a client for the slimfaas.v1.StreamService service.
 type StreamServiceClient interface {
 	// ServeStreams reads or administers streams. Messages are published in batches, as Op.publish.
 	ServeStreams(context.Context, *connect.Request[wire.StreamRequest]) (*connect.Response[wire.StreamResponse], error)
+	// AwaitWorkerStreams waits, for a few seconds, until a registered function is subscribed to all of its streams.
+	AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error)
 }
 
 // NewStreamServiceClient constructs a client for the slimfaas.v1.StreamService service. By default,
@@ -63,12 +68,19 @@ func NewStreamServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 			connect.WithSchema(streamServiceMethods.ByName("ServeStreams")),
 			connect.WithClientOptions(opts...),
 		),
+		awaitWorkerStreams: connect.NewClient[wire.AwaitWorkerStreamsRequest, wire.AwaitWorkerStreamsResponse](
+			httpClient,
+			baseURL+StreamServiceAwaitWorkerStreamsProcedure,
+			connect.WithSchema(streamServiceMethods.ByName("AwaitWorkerStreams")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // streamServiceClient implements StreamServiceClient.
 type streamServiceClient struct {
-	serveStreams *connect.Client[wire.StreamRequest, wire.StreamResponse]
+	serveStreams       *connect.Client[wire.StreamRequest, wire.StreamResponse]
+	awaitWorkerStreams *connect.Client[wire.AwaitWorkerStreamsRequest, wire.AwaitWorkerStreamsResponse]
 }
 
 // ServeStreams calls slimfaas.v1.StreamService.ServeStreams.
@@ -76,10 +88,17 @@ func (c *streamServiceClient) ServeStreams(ctx context.Context, req *connect.Req
 	return c.serveStreams.CallUnary(ctx, req)
 }
 
+// AwaitWorkerStreams calls slimfaas.v1.StreamService.AwaitWorkerStreams.
+func (c *streamServiceClient) AwaitWorkerStreams(ctx context.Context, req *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
+	return c.awaitWorkerStreams.CallUnary(ctx, req)
+}
+
 // StreamServiceHandler is an implementation of the slimfaas.v1.StreamService service.
 type StreamServiceHandler interface {
 	// ServeStreams reads or administers streams. Messages are published in batches, as Op.publish.
 	ServeStreams(context.Context, *connect.Request[wire.StreamRequest]) (*connect.Response[wire.StreamResponse], error)
+	// AwaitWorkerStreams waits, for a few seconds, until a registered function is subscribed to all of its streams.
+	AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error)
 }
 
 // NewStreamServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -95,10 +114,18 @@ func NewStreamServiceHandler(svc StreamServiceHandler, opts ...connect.HandlerOp
 		connect.WithSchema(streamServiceMethods.ByName("ServeStreams")),
 		connect.WithHandlerOptions(opts...),
 	)
+	streamServiceAwaitWorkerStreamsHandler := connect.NewUnaryHandler(
+		StreamServiceAwaitWorkerStreamsProcedure,
+		svc.AwaitWorkerStreams,
+		connect.WithSchema(streamServiceMethods.ByName("AwaitWorkerStreams")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/slimfaas.v1.StreamService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case StreamServiceServeStreamsProcedure:
 			streamServiceServeStreamsHandler.ServeHTTP(w, r)
+		case StreamServiceAwaitWorkerStreamsProcedure:
+			streamServiceAwaitWorkerStreamsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -110,4 +137,8 @@ type UnimplementedStreamServiceHandler struct{}
 
 func (UnimplementedStreamServiceHandler) ServeStreams(context.Context, *connect.Request[wire.StreamRequest]) (*connect.Response[wire.StreamResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.StreamService.ServeStreams is not implemented"))
+}
+
+func (UnimplementedStreamServiceHandler) AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.StreamService.AwaitWorkerStreams is not implemented"))
 }

@@ -44,9 +44,6 @@ const (
 	// WorkerServiceEndWorkerCallProcedure is the fully-qualified name of the WorkerService's
 	// EndWorkerCall RPC.
 	WorkerServiceEndWorkerCallProcedure = "/slimfaas.v1.WorkerService/EndWorkerCall"
-	// WorkerServiceAwaitWorkerStreamsProcedure is the fully-qualified name of the WorkerService's
-	// AwaitWorkerStreams RPC.
-	WorkerServiceAwaitWorkerStreamsProcedure = "/slimfaas.v1.WorkerService/AwaitWorkerStreams"
 )
 
 // WorkerServiceClient is a client for the slimfaas.v1.WorkerService service.
@@ -57,8 +54,6 @@ type WorkerServiceClient interface {
 	WatchWorkers(context.Context, *connect.Request[wire.WatchWorkersRequest]) (*connect.Response[wire.WatchWorkersResponse], error)
 	// EndWorkerCall submits a worker's result when no attempt is waiting for it on the worker's connection.
 	EndWorkerCall(context.Context, *connect.Request[wire.EndWorkerCallRequest]) (*connect.Response[wire.EndWorkerCallResponse], error)
-	// AwaitWorkerStreams waits, for a few seconds, until a registered function is subscribed to all of its streams.
-	AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error)
 }
 
 // NewWorkerServiceClient constructs a client for the slimfaas.v1.WorkerService service. By default,
@@ -90,21 +85,14 @@ func NewWorkerServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 			connect.WithSchema(workerServiceMethods.ByName("EndWorkerCall")),
 			connect.WithClientOptions(opts...),
 		),
-		awaitWorkerStreams: connect.NewClient[wire.AwaitWorkerStreamsRequest, wire.AwaitWorkerStreamsResponse](
-			httpClient,
-			baseURL+WorkerServiceAwaitWorkerStreamsProcedure,
-			connect.WithSchema(workerServiceMethods.ByName("AwaitWorkerStreams")),
-			connect.WithClientOptions(opts...),
-		),
 	}
 }
 
 // workerServiceClient implements WorkerServiceClient.
 type workerServiceClient struct {
-	changeWorkers      *connect.Client[wire.ChangeWorkersRequest, wire.ChangeWorkersResponse]
-	watchWorkers       *connect.Client[wire.WatchWorkersRequest, wire.WatchWorkersResponse]
-	endWorkerCall      *connect.Client[wire.EndWorkerCallRequest, wire.EndWorkerCallResponse]
-	awaitWorkerStreams *connect.Client[wire.AwaitWorkerStreamsRequest, wire.AwaitWorkerStreamsResponse]
+	changeWorkers *connect.Client[wire.ChangeWorkersRequest, wire.ChangeWorkersResponse]
+	watchWorkers  *connect.Client[wire.WatchWorkersRequest, wire.WatchWorkersResponse]
+	endWorkerCall *connect.Client[wire.EndWorkerCallRequest, wire.EndWorkerCallResponse]
 }
 
 // ChangeWorkers calls slimfaas.v1.WorkerService.ChangeWorkers.
@@ -122,11 +110,6 @@ func (c *workerServiceClient) EndWorkerCall(ctx context.Context, req *connect.Re
 	return c.endWorkerCall.CallUnary(ctx, req)
 }
 
-// AwaitWorkerStreams calls slimfaas.v1.WorkerService.AwaitWorkerStreams.
-func (c *workerServiceClient) AwaitWorkerStreams(ctx context.Context, req *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
-	return c.awaitWorkerStreams.CallUnary(ctx, req)
-}
-
 // WorkerServiceHandler is an implementation of the slimfaas.v1.WorkerService service.
 type WorkerServiceHandler interface {
 	// ChangeWorkers registers and removes workers of one edge. It is idempotent.
@@ -135,8 +118,6 @@ type WorkerServiceHandler interface {
 	WatchWorkers(context.Context, *connect.Request[wire.WatchWorkersRequest]) (*connect.Response[wire.WatchWorkersResponse], error)
 	// EndWorkerCall submits a worker's result when no attempt is waiting for it on the worker's connection.
 	EndWorkerCall(context.Context, *connect.Request[wire.EndWorkerCallRequest]) (*connect.Response[wire.EndWorkerCallResponse], error)
-	// AwaitWorkerStreams waits, for a few seconds, until a registered function is subscribed to all of its streams.
-	AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error)
 }
 
 // NewWorkerServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -164,12 +145,6 @@ func NewWorkerServiceHandler(svc WorkerServiceHandler, opts ...connect.HandlerOp
 		connect.WithSchema(workerServiceMethods.ByName("EndWorkerCall")),
 		connect.WithHandlerOptions(opts...),
 	)
-	workerServiceAwaitWorkerStreamsHandler := connect.NewUnaryHandler(
-		WorkerServiceAwaitWorkerStreamsProcedure,
-		svc.AwaitWorkerStreams,
-		connect.WithSchema(workerServiceMethods.ByName("AwaitWorkerStreams")),
-		connect.WithHandlerOptions(opts...),
-	)
 	return "/slimfaas.v1.WorkerService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case WorkerServiceChangeWorkersProcedure:
@@ -178,8 +153,6 @@ func NewWorkerServiceHandler(svc WorkerServiceHandler, opts ...connect.HandlerOp
 			workerServiceWatchWorkersHandler.ServeHTTP(w, r)
 		case WorkerServiceEndWorkerCallProcedure:
 			workerServiceEndWorkerCallHandler.ServeHTTP(w, r)
-		case WorkerServiceAwaitWorkerStreamsProcedure:
-			workerServiceAwaitWorkerStreamsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -199,8 +172,4 @@ func (UnimplementedWorkerServiceHandler) WatchWorkers(context.Context, *connect.
 
 func (UnimplementedWorkerServiceHandler) EndWorkerCall(context.Context, *connect.Request[wire.EndWorkerCallRequest]) (*connect.Response[wire.EndWorkerCallResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.WorkerService.EndWorkerCall is not implemented"))
-}
-
-func (UnimplementedWorkerServiceHandler) AwaitWorkerStreams(context.Context, *connect.Request[wire.AwaitWorkerStreamsRequest]) (*connect.Response[wire.AwaitWorkerStreamsResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.WorkerService.AwaitWorkerStreams is not implemented"))
 }
