@@ -28,7 +28,7 @@ type scriptedChecker struct {
 func (c *scriptedChecker) Check(
 	_ context.Context, _ string, replica *orchestrator.Replica, _ *function.IdleCheck,
 ) decide.IdleResult {
-	time.Sleep(time.Millisecond) // of the fake clock
+	time.Sleep(time.Millisecond) // advances the synctest clock, so that a check ends after it began
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.checks++
