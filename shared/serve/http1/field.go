@@ -6,6 +6,7 @@ package http1
 import (
 	"bytes"
 	"encoding/binary"
+	"math/bits"
 	"net/http"
 	"net/textproto"
 	"strings"
@@ -25,22 +26,27 @@ const maxReusedFields = 32
 // parse parses lineCount header lines, each ending in CRLF. It returns nil if ParseField rejects a line or
 // accept rejects a field.
 func (p *headerParser) parse(lines string, lineCount int, accept func(name, value string) bool) http.Header {
-	if p.header == nil || lineCount > len(p.valueStorage) || len(p.valueStorage) > maxReusedFields {
-		p.header, p.valueStorage = make(http.Header, lineCount), make([]string, lineCount)
+	if p.header == nil || len(p.header) > maxReusedFields {
+		p.header = make(http.Header, lineCount)
+	}
+	if lineCount > len(p.valueStorage) || len(p.valueStorage) > maxReusedFields {
+		p.valueStorage = make([]string, lineCount)
 	}
 	header, values := p.header, p.valueStorage
 	clear(header)
+	var seenNames uint64 // a Bloom filter, which spares most fields the lookup of an earlier value
 	for i := 0; lines != ""; i++ {
-		var line string
-		line, lines = cutLine(lines)
-		name, value, ok := ParseField(line)
-		if !ok || !accept(name, value) {
+		name, value, rest := cutField(lines)
+		if name == "" || !strings.HasPrefix(rest, "\r\n") || !accept(name, value) {
 			return nil
 		}
-		if existing := header[name]; existing != nil {
-			header[name] = append(existing, value)
+		lines = rest[len("\r\n"):]
+		nameBit := uint64(1) << ((uint(len(name)) + 5*uint(name[len(name)-1])) % 64)
+		if seenNames&nameBit != 0 && header[name] != nil {
+			header[name] = append(header[name], value)
 			continue
 		}
+		seenNames |= nameBit
 		values[i] = value
 		header[name] = values[i : i+1 : i+1]
 	}
@@ -86,46 +92,71 @@ func trimBlanks(s string) string {
 // ParseField parses a line of the form `Name: value`, and returns the name in canonical form. The name may
 // contain only letters, digits and hyphens, and the value must satisfy IsPrintable.
 func ParseField(line string) (name, value string, ok bool) {
-	colon := strings.IndexByte(line, ':')
-	if colon <= 0 {
-		return "", "", false
+	name, value, rest := cutField(line)
+	return name, value, name != "" && rest == ""
+}
+
+// The classes of the characters that a field name may contain.
+const (
+	lowerCase uint8 = 1 << iota
+	upperCase
+	digit
+	hyphen
+)
+
+// nameCharClasses has the class of each character, or 0 if a field name must not contain it.
+var nameCharClasses = func() (classes [256]uint8) {
+	for c := 'a'; c <= 'z'; c++ {
+		classes[c], classes[c-'a'+'A'] = lowerCase, upperCase
 	}
-	name, value = line[:colon], trimBlanks(line[colon+1:])
-	isCanonical, startsWord := true, true
-	for _, c := range []byte(name) {
-		switch {
-		case 'a' <= c && c <= 'z':
-			isCanonical = isCanonical && !startsWord
-		case 'A' <= c && c <= 'Z':
-			isCanonical = isCanonical && startsWord
-		case '0' <= c && c <= '9', c == '-':
-		default:
-			return "", "", false
+	for c := '0'; c <= '9'; c++ {
+		classes[c] = digit
+	}
+	classes['-'] = hyphen
+	return classes
+}()
+
+// cutField parses the field at the start of s, whose value ends before the first byte that is not printable. It
+// returns an empty name if s does not start with a valid name and a colon.
+func cutField(s string) (name, value, rest string) {
+	colon, wrongCase, wrongCasesSeen := 0, lowerCase, uint8(0)
+	for ; colon < len(s) && nameCharClasses[s[colon]] != 0; colon++ {
+		class := nameCharClasses[s[colon]]
+		wrongCasesSeen |= class & wrongCase
+		wrongCase = upperCase
+		if class == hyphen {
+			wrongCase = lowerCase
 		}
-		startsWord = c == '-'
 	}
-	if !isCanonical {
+	if colon == len(s) || s[colon] != ':' {
+		return "", "", s
+	}
+	name, rest = s[:colon], s[colon+1:]
+	if wrongCasesSeen != 0 {
 		name = textproto.CanonicalMIMEHeaderKey(name)
 	}
-	return name, value, IsPrintable(value)
+	valueEnd := printableLen(rest)
+	return name, trimBlanks(rest[:valueEnd]), rest[valueEnd:]
 }
 
 // IsPrintable reports whether s contains only visible ASCII characters, spaces and tabs.
-func IsPrintable(s string) bool {
-	// Skip eight bytes at a time. A byte's top bit is set in the result if the byte is below ' ' or above '~'.
+func IsPrintable(s string) bool { return printableLen(s) == len(s) }
+
+// printableLen returns the length of the longest prefix of s that satisfies IsPrintable.
+func printableLen(s string) (n int) {
+	// Skip eight bytes at a time. The lowest bit that is set in flags belongs to the first byte below ' ' or above '~'.
 	const eachByte = 0x0101010101010101
-	for ; len(s) >= 8; s = s[8:] {
-		word := binary.LittleEndian.Uint64([]byte(s[:8]))
-		if (word|(word-' '*eachByte)|(word+eachByte))&(0x80*eachByte) != 0 {
+	for ; n+8 <= len(s); n += 8 {
+		word := binary.LittleEndian.Uint64([]byte(s[n : n+8]))
+		if flags := (word | (word - ' '*eachByte) | (word + eachByte)) & (0x80 * eachByte); flags != 0 {
+			n += bits.TrailingZeros64(flags) / 8
 			break
 		}
 	}
-	for _, c := range []byte(s) {
-		if c < ' ' && c != '\t' || c > '~' {
-			return false
-		}
+	for n < len(s) && (' ' <= s[n] && s[n] <= '~' || s[n] == '\t') {
+		n++
 	}
-	return true
+	return n
 }
 
 // isClose reports whether the value of a Connection field is "close".
