@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
 // An EventLoop serves fast path connections (those that bypass net/http's server) without a goroutine for
@@ -21,9 +23,10 @@ type EventLoop interface {
 }
 
 // MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
-// the event loop after the response.
+// the event loop after the response, unless it uses TLS. Like an event loop, the server may reuse the memory of r
+// and of its response header for the next request, so the handler must keep nothing of them except strings.
 func MarkDetachable(r *http.Request) {
-	if c := requestConn(r); c != nil && c.onFastPath.Load() && c.tls == nil {
+	if c := requestConn(r); c != nil && c.onFastPath.Load() {
 		c.detachable = true
 	}
 }
@@ -145,7 +148,8 @@ func (d *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
 	d.conn.crlfSkipper = crlfSkipperAfter(r.Method)
 	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
-		return d.fastPath.serveRequest(c, r.WithContext(reqCtx), reqCtx, handler)
+		w := http1.NewResponseWriter(c, &d.fastPath.draining)
+		return serveRequest(w, r.WithContext(reqCtx), reqCtx, handler)
 	})
 }
 

@@ -146,6 +146,8 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			readBuffers.Put(pooled)
 		}
 	}()
+	var parser *http1.RequestParser // nil unless the last request's memory may be reused; see MarkDetachable
+	var w *http1.ResponseWriter     // likewise
 	for buffer := *pooled; ; {
 		n, err := c.stream().Read(buffer)
 		if err != nil {
@@ -157,7 +159,9 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			continue
 		}
 		reqCtx := &requestContext{Context: ctx, conn: c}
-		parser := &http1.RequestParser{AllowClose: true} // not reused, because the handler may keep the request
+		if parser == nil {
+			parser, w = &http1.RequestParser{AllowClose: true}, http1.NewResponseWriter(c.stream(), &p.draining)
+		}
 		r, size := parser.Read(reqCtx, input)
 		// Read returns nil and the request's total size if only part of the body is missing.
 		if r == nil && size > len(input) && size <= cap(input) {
@@ -175,8 +179,13 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		r.RemoteAddr, r.TLS = remoteAddr, c.tlsState()
 		bufferSharedWithHandler, c.detachable = true, false
 		c.crlfSkipper = crlfSkipperAfter(r.Method)
-		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
+		if !serveRequest(w, r, reqCtx, p.server.handle) {
 			return false
+		}
+		if c.detachable {
+			w.Reset()
+		} else {
+			parser, w = nil, nil // the handler may have kept them
 		}
 		input = c.crlfSkipper.skip(input[size:])
 		if len(input) > 0 {
@@ -184,8 +193,8 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		}
 		p.server.conns.setState(c, http.StateIdle)
 		// Parking is the server's EventLoop, if it has one.
-		if p.server.options.Parking != nil && c.detachBackoff.shouldDetach(c.detachable) && !p.draining.Load() &&
-			p.detach(ctx, c, remoteAddr) {
+		if p.server.options.Parking != nil && c.tls == nil && c.detachBackoff.shouldDetach(c.detachable) &&
+			!p.draining.Load() && p.detach(ctx, c, remoteAddr) {
 			return true
 		}
 	}
@@ -249,11 +258,10 @@ func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 }
 
 // serveRequest calls handle for one request, and reports whether the connection can be reused.
-func (p *fastPath) serveRequest(
-	c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc,
+func serveRequest(
+	w *http1.ResponseWriter, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc,
 ) (reusable bool) {
 	defer reqCtx.finish()
-	w := http1.NewResponseWriter(c.stream(), &p.draining)
 	w.RespondTo(r)
 	completed := false
 	defer func() {

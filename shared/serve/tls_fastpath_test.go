@@ -93,6 +93,39 @@ var describeTLSRequest = http.HandlerFunc(func(w http.ResponseWriter, r *http.Re
 	fmt.Fprint(w, path, " ", r.Proto, " ", client, " ", size)
 })
 
+func TestOnlyDetachableRequestsAreReused(t *testing.T) {
+	t.Parallel()
+	requests := make(chan *http.Request, 1)
+	c := startTLSServer(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body := fmt.Sprint(r.Header, w.Header(), r.URL.RawQuery)
+		w.Header().Set("X-Path", r.URL.Path)
+		if r.URL.Path == "/detachable" {
+			MarkDetachable(r)
+		}
+		_, _ = io.WriteString(w, body)
+		requests <- r
+	})}).dial(t)
+	send := func(target, fields, want string) *http.Request {
+		t.Helper()
+		if _, err := io.WriteString(c, "GET "+target+" HTTP/1.1\r\nHost: x\r\n"+fields+"\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.readBody(); got != want {
+			t.Errorf("%s: the handler saw %q, want %q", target, got, want)
+		}
+		return <-requests
+	}
+	detachable := send("/detachable?q", "A: 1\r\nB: 2\r\n", "map[A:[1] B:[2]] map[]q")
+	kept := send("/kept", "A: 3\r\n", "map[A:[3]] map[]")
+	send("/detachable", "A: 4\r\n", "map[A:[4]] map[]")
+	if kept != detachable {
+		t.Error("the memory of a detachable request was not reused")
+	}
+	if kept.URL.Path != "/kept" || kept.Header.Get("A") != "3" {
+		t.Errorf("a request that the handler kept has become %v %v", kept.URL, kept.Header)
+	}
+}
+
 func TestTLSRequestsKeepClientCertificateAcrossHandover(t *testing.T) {
 	t.Parallel()
 	c := startTLSServer(t, Options{Handler: describeTLSRequest}).dial(t)
