@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 const (
@@ -25,6 +27,7 @@ var batchBuffers = sync.Pool{New: func() any { return new([maxBatchBytes]byte) }
 // until its deadline.
 type batchingConn struct {
 	*conn
+	rawSocket net.Conn // conn.TCPConn with raw system calls
 
 	mu       sync.Mutex // guards the fields below, and is held while the socket is written
 	batch    []byte     // from batchBuffers; nil if nothing is held back
@@ -32,14 +35,14 @@ type batchingConn struct {
 }
 
 func newBatchingConn(c *conn) *batchingConn {
-	c.batching = &batchingConn{conn: c}
+	c.batching = &batchingConn{conn: c, rawSocket: socket.WithRawSyscalls(c.TCPConn)}
 	return c.batching
 }
 
 // Write implements net.Conn.
 func (b *batchingConn) Write(p []byte) (int, error) {
 	if !b.isHTTP2.Load() {
-		return b.conn.Write(p)
+		return b.rawSocket.Write(p)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

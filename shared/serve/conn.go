@@ -92,7 +92,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if len(c.readAhead) > 0 {
 		return c.takeReadAhead(&c.readAhead, p), nil
 	}
-	n, err := c.TCPConn.Read(p)
+	n, err := c.readSocket(p)
 	c.bytesRead.Add(int64(n))
 	if err != nil {
 		if c.readInterrupted.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
@@ -104,6 +104,14 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.onReadError(err)
 	}
 	return n, err
+}
+
+// readSocket reads from the socket, below TLS with raw system calls.
+func (c *conn) readSocket(p []byte) (int, error) {
+	if c.batching != nil {
+		return c.batching.rawSocket.Read(p)
+	}
+	return c.TCPConn.Read(p)
 }
 
 // takeReadAhead moves bytes from readAhead, which belongs to c or its TLS stream, to p.

@@ -34,7 +34,7 @@ type Responses struct {
 
 // Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
-// body points into b.
+// body points into b. The value slices of its header stay valid.
 func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 	resp, headerSize := r.ReadHeader(b)
 	if resp == nil || resp.Close || resp.ContentLength < 0 || !statusAllowsBody(resp.StatusCode) {
@@ -67,6 +67,7 @@ func (r *Responses) ReadHeader(b []byte) (resp *http.Response, size int) {
 	if status == 0 {
 		return nil, size
 	}
+	r.parser.valueStorage = nil // not reused, because a proxy puts the value slices into its own response
 	header := r.parser.parse(fields, lineCount-1, isSimpleResponseField)
 	// net/http derives a missing Cache-Control from Pragma.
 	if header == nil || header["Pragma"] != nil && header["Cache-Control"] == nil {

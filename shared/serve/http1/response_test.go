@@ -161,3 +161,16 @@ func compareResponseWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	}
 	return true
 }
+
+func TestResponseHeaderValuesOutliveNextRead(t *testing.T) {
+	t.Parallel()
+	var parser ResponseParser
+	readValues := func(value string) []string {
+		raw := "HTTP/1.1 200 OK\r\nA: " + value + "\r\nContent-Length: 0\r\n\r\n"
+		resp, _ := parser.Read([]byte(raw)) //nolint:bodyclose // it has no body
+		return resp.Header["A"]
+	}
+	if first, second := readValues("1"), readValues("2"); first[0] != "1" || second[0] != "2" {
+		t.Errorf("got %q and %q, want 1 and 2", first, second)
+	}
+}

@@ -88,8 +88,7 @@ func checkDialAddress(_, address string, _ syscall.RawConn) error {
 type idleChecker struct {
 	rawConn syscall.RawConn // nil if the connection has no descriptor
 	peekFD  func(fd uintptr)
-	buf     [1]byte
-	peekErr error
+	wasIdle bool // the result of peekFD
 }
 
 func (p *idleChecker) init(conn net.Conn) {
@@ -99,9 +98,7 @@ func (p *idleChecker) init(conn net.Conn) {
 	if sc, ok := conn.(syscall.Conn); ok {
 		p.rawConn, _ = sc.SyscallConn() // cannot fail for TCP
 	}
-	p.peekFD = func(fd uintptr) {
-		_, _, p.peekErr = syscall.Recvfrom(int(fd), p.buf[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
-	}
+	p.peekFD = func(fd uintptr) { p.wasIdle = wouldReadBlock(fd) }
 }
 
 // isIdle reports whether the connection has neither unexpected data nor a pending EOF.
@@ -112,5 +109,5 @@ func (p *idleChecker) isIdle() bool {
 	if err := p.rawConn.Control(p.peekFD); err != nil {
 		return false // closed on our side
 	}
-	return p.peekErr == syscall.EAGAIN //nolint:errorlint // it is the errno itself
+	return p.wasIdle
 }

@@ -30,7 +30,7 @@ func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method, c.offeredUpgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
-	n, err := c.Conn.Write(b)
+	n, err := c.rawSocket.Write(b)
 	if cap(b) <= maxPooledHeaderBufferBytes {
 		*buffer = b
 		headerBuffers.Put(buffer)
@@ -215,7 +215,9 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		case err != nil:
 			return nil, fmt.Errorf("reading the response: %w", err)
 		}
-		if resp := http1.ReadResponse(c.reader); resp != nil {
+		buffered, _ := c.reader.Peek(c.reader.Buffered()) // cannot fail for buffered bytes
+		if resp, size := c.parser.Read(buffered); resp != nil {
+			_, _ = c.reader.Discard(size) // cannot fail either
 			return resp, nil
 		}
 	}
@@ -266,6 +268,7 @@ func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
 	buffered = append(bytes.Clone(buffered), c.prefetched...)
 	c.reader.Reset(nil)
 	detachedReaders.Put(c.reader)
+	c.rawSocket, c.parser = nil, http1.ResponseParser{}
 	c.reader = nil // keeping the buffer would double the memory of an idle tunnel
 	return c.Conn, buffered
 }

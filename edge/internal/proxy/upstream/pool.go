@@ -11,6 +11,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 // New returns a Pool with the edge's default limits.
@@ -243,6 +246,7 @@ func (p *Pool) Close() {
 // Conn is a connection that one request at a time is sent over. It implements Exchange.
 type Conn struct {
 	net.Conn
+	rawSocket       net.Conn // Conn with raw system calls, for request headers and responses
 	pool            *Pool
 	address         string
 	reader          *bufio.Reader
@@ -259,6 +263,7 @@ type Conn struct {
 	offeredUpgrade  string      // Upgrade field of the last request
 	trailer         http.Header // trailers of the last request
 	encoder         Encoder
+	parser          http1.ResponseParser
 }
 
 // detachedReaders holds the readers of detached connections for new ones. When many tunnels open at once, their
@@ -267,6 +272,7 @@ var detachedReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil
 
 func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
 	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeaderBytes}
+	c.rawSocket = socket.WithRawSyscalls(netConn)
 	c.reader, _ = detachedReaders.Get().(*bufio.Reader)
 	c.reader.Reset((*headerLimitReader)(c))
 	c.idleChecker.init(netConn)
@@ -329,7 +335,7 @@ func (l *headerLimitReader) Read(p []byte) (int, error) {
 
 func (l *headerLimitReader) read(p []byte) (int, error) {
 	if len(l.prefetched) == 0 {
-		return l.Conn.Read(p)
+		return l.rawSocket.Read(p)
 	}
 	n := copy(p, l.prefetched)
 	l.prefetched = l.prefetched[n:]

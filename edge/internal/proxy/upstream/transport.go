@@ -73,7 +73,8 @@ type Exchange interface {
 	// approximate current time. A zero deadline means none.
 	SetResponseDeadline(now, deadline time.Time) error
 	// ReadResponse reads the response header, calling on1xx for each informational response before it. The
-	// body is streamed as it is read. Status 101 counts as final; see Detach.
+	// body is streamed as it is read. Status 101 counts as final; see Detach. The response and its header
+	// map are valid until Release. The values in the map stay valid.
 	ReadResponse(on1xx func(*http.Response)) (*http.Response, error)
 	// NothingReceived reports whether no byte of a response has arrived.
 	NothingReceived() bool
