@@ -28,6 +28,7 @@ type phase uint8
 
 const (
 	readingRequest phase = iota
+	queued               // in loop.sendQueue
 	connecting
 	awaitingHeader
 	relayingBody
@@ -111,7 +112,14 @@ func (l *loop) readRequest(c *callerConn) {
 	l.beginCall(c)
 }
 
-// beginCall picks a replica for an admitted request and sends the request there.
+// queuedRequest is an encoded request that the loop sends at the end of its turn.
+type queuedRequest struct {
+	conn    *callerConn
+	encoded []byte // points into loop.sendQueueBuf
+	reuse   upstream.ReusePolicy
+}
+
+// beginCall picks a replica for an admitted request, and queues the request for it.
 func (l *loop) beginCall(c *callerConn) {
 	x := c.exchange
 	var ok bool
@@ -120,8 +128,27 @@ func (l *loop) beginCall(c *callerConn) {
 		l.handOff(c)
 		return
 	}
-	var reuse upstream.ReusePolicy
-	l.writeBuf, reuse = x.codec.AppendRequest(l.writeBuf[:0], x.request, &x.proxyCall)
+	buf, reuse := x.codec.AppendRequest(l.sendQueueBuf, x.request, &x.proxyCall)
+	l.sendQueue = append(l.sendQueue, queuedRequest{conn: c, encoded: buf[len(l.sendQueueBuf):], reuse: reuse})
+	l.sendQueueBuf, x.phase = buf, queued
+}
+
+// flushSendQueue sends the requests that were admitted in this turn. A send runs the kernel's TCP stack and often
+// switches to the process that it wakes. Between two admissions, that would evict the rules from the CPU's caches.
+func (l *loop) flushSendQueue() {
+	for _, request := range l.sendQueue {
+		if request.conn.exchange != nil { // not closed or handed off in the meantime
+			l.connectAndSend(request.conn, request.encoded, request.reuse)
+		}
+	}
+	clear(l.sendQueue)
+	l.sendQueue, l.sendQueueBuf = l.sendQueue[:0], l.sendQueueBuf[:0]
+}
+
+// connectAndSend takes a connection to the call's replica and sends the encoded request on it.
+func (l *loop) connectAndSend(c *callerConn, encoded []byte, reuse upstream.ReusePolicy) {
+	defer l.recoverPanic(c)
+	x := c.exchange
 	lease := x.proxyCall.InitialLease
 	mayDial := !lease.IsDialLimited() && !lease.Function.HasWorkers()
 	x.replicaConn = l.Pool.TakeRaw(lease.Address, reuse, mayDial, l.poller, x.admission.ReceivedAt)
@@ -130,7 +157,7 @@ func (l *loop) beginCall(c *callerConn) {
 		return
 	}
 	l.mapFD(x.replicaConn.FD, c)
-	l.sendRequest(c, l.writeBuf)
+	l.sendRequest(c, encoded)
 }
 
 // sendRequest writes the encoded request to the replica, or keeps it until the dial has completed.

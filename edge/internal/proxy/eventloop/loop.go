@@ -68,6 +68,8 @@ type loop struct {
 	now           time.Time     // when the last wait returned
 	readBuf       []byte
 	writeBuf      []byte
+	sendQueue     []queuedRequest // empty between turns
+	sendQueueBuf  []byte
 }
 
 func newLoop(loops *Loops, p *poller) *loop {
@@ -104,6 +106,7 @@ func (l *loop) run() {
 		if woken {
 			l.registerIncoming()
 		}
+		l.flushSendQueue()
 		if l.now.Sub(lastExpiryCheckAt) >= deadlineCheckInterval {
 			lastExpiryCheckAt = l.now
 			l.expireOverdue()
