@@ -38,6 +38,8 @@ type attempt struct {
 	deadline time.Time
 	// cancel aborts the attempt. It is nil until the attempt starts.
 	cancel         context.CancelFunc
+	cohort         *cohort              // nil until the attempt starts
+	resultSentAt   time.Time            // when result was last sent
 	result         *wire.TryResult      // set once, and resent on each new stream until acknowledged
 	responseMemory *message.Reservation // memory for the response stored in result; may be nil
 }

@@ -92,6 +92,8 @@ type Deliverer struct {
 	expectedFirstAttempts map[callid.ID]struct{} // calls being submitted whose response may carry the first attempt
 	payloadBytes          int64                  // payload size of the held attempts
 	unsentResults         []*attempt             // attempts whose result is still to be sent on this connection
+	cohorts               cohortTracker
+	resultTimer           *time.Timer // not nil while unsent results wait for their cohorts; wakes the writer
 	// resultsToResend holds the attempts whose result the leader could not record. They are resent with the
 	// next heartbeat.
 	resultsToResend []*attempt
@@ -350,12 +352,7 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	if heartbeatDue {
 		d.unsentResults, d.resultsToResend = append(d.unsentResults, d.resultsToResend...), nil
 	}
-	for _, a := range d.unsentResults {
-		if d.heldAttempts[a.attemptKey] == a {
-			messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: a.result}})
-		}
-	}
-	d.unsentResults = nil
+	messages = d.appendUnsentResultsLocked(messages, time.Now())
 	for _, r := range d.rejections {
 		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: r}})
 	}
@@ -367,6 +364,25 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 			Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.heldAttempts, d.expectedFirstAttempts, withList)},
 		})
 	}
+	return messages
+}
+
+// appendUnsentResultsLocked appends a message for each unsent result, and marks the results as sent. d.mu must be held.
+func (d *Deliverer) appendUnsentResultsLocked(messages []*wire.DeliverUp, now time.Time) []*wire.DeliverUp {
+	if d.resultTimer != nil {
+		d.resultTimer.Stop()
+		d.resultTimer = nil
+	}
+	if len(d.unsentResults) > 0 {
+		d.cohorts.closeAll()
+	}
+	for _, a := range d.unsentResults {
+		if d.heldAttempts[a.attemptKey] == a {
+			a.resultSentAt = now
+			messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: a.result}})
+		}
+	}
+	d.unsentResults = nil
 	return messages
 }
 

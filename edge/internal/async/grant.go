@@ -2,6 +2,7 @@ package async
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
@@ -115,9 +116,10 @@ func (d *Deliverer) startAttemptLocked(a *attempt) {
 		d.wakeWriterLocked() // little payload memory is left: report the reduced capacity
 	}
 	ctx, cancel := context.WithDeadline(d.attemptCtx, a.deadline)
-	a.cancel = cancel
+	a.cancel, a.cohort = cancel, d.cohorts.join(a.grant.GetFunction())
 	d.attemptGoroutines.Go(func() {
 		defer cancel()
+		growStack()
 		var responseMemory *message.Reservation
 		if a.grant.GetKeepResult() { // the caller wants to fetch the function's response later
 			responseMemory, _ = d.responseBudget.Reserve(quota.Caller{}) // cannot fail: the budget limits only bytes
@@ -133,6 +135,15 @@ func (d *Deliverer) startAttemptLocked(a *attempt) {
 	})
 }
 
+// growStack gives a new goroutine the stack that an attempt needs. The runtime would otherwise double the stack
+// several times, and copy and adjust a deep chain of frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [6 << 10]byte
+	runtime.KeepAlive(&frame)
+}
+
 // setResultLocked records the result of an attempt, which is then sent until it is acknowledged. d.mu must be
 // held.
 func (d *Deliverer) setResultLocked(a *attempt, result *wire.TryResult) {
@@ -143,7 +154,12 @@ func (d *Deliverer) setResultLocked(a *attempt, result *wire.TryResult) {
 	d.payloadBytes -= a.payloadSize
 	a.payloadSize = 0
 	d.unsentResults = append(d.unsentResults, a)
-	d.wakeWriterLocked()
+	switch delay := d.cohorts.leave(a.cohort); {
+	case delay == 0 || d.conn == nil: // a new connection begins by sending all results
+		d.wakeWriterLocked()
+	case d.resultTimer == nil:
+		d.resultTimer = time.AfterFunc(delay, d.conn.wakeWriter.Send)
+	}
 }
 
 func (a *attempt) releaseResponseMemory() {
@@ -199,6 +215,9 @@ func (d *Deliverer) handleResultAck(ack *wire.ResultAck) {
 	}
 	switch ack.GetCode() {
 	case wire.Code_CODE_OK:
+		if !a.resultSentAt.IsZero() {
+			d.cohorts.ackLatency = time.Since(a.resultSentAt)
+		}
 	case wire.Code_CODE_STALE, wire.Code_CODE_NOT_FOUND:
 		d.opts.Log.Info("attempt result is no longer needed", "call", key.id.String(), "fn", a.grant.GetFunction(),
 			"code", ack.GetCode().String())
