@@ -104,7 +104,7 @@ func (a applier) fillWindow(stream *Stream, sub *subscription) {
 
 // deliveryID returns the ID of the call that delivers a message. Whoever knows the ID can finish the call with a
 // callback, so it cannot be derived from the message's ID.
-func deliveryID(sub *subscription, number uint64, m *message) raftcmd.ID {
+func deliveryID(sub *subscription, number uint64, m message) raftcmd.ID {
 	var input [24]byte
 	copy(input[:], sub.record.GetSecret())
 	binary.BigEndian.PutUint64(input[16:], number)

@@ -2,8 +2,8 @@ package stream
 
 import "github.com/slimfaas/slimfaas/queue/internal/fsm"
 
-// message is what a node keeps in memory about a retained message. It takes 40 bytes and has no pointers, so that
-// the garbage collector need not scan a backlog of millions.
+// message is what a node keeps in memory about a retained message. All but the newest of a stream are packed (see
+// packedChunk).
 type message struct {
 	payloadSeq   uint64 // the key of its payload, and of its record
 	appendedAtMs int64
@@ -22,8 +22,9 @@ const (
 
 // messageLog is a queue of messages with access by index. The zero value is empty.
 type messageLog struct {
-	chunks []*[messagesPerChunk]message
-	offset int // of the oldest message in chunks[0]
+	chunks []*packedChunk
+	tail   []message // follows the chunks, and is packed when it has messagesPerChunk messages
+	offset int       // of the oldest message in chunks[0], or in tail if there are no chunks
 	length int
 	// recent maps the fingerprints of the newest deduplicationWindow messages to their numbers.
 	recent map[uint64]uint64
@@ -32,9 +33,12 @@ type messageLog struct {
 }
 
 // at returns the message at an index, where 0 is the oldest.
-func (l *messageLog) at(index int) *message {
+func (l *messageLog) at(index int) message {
 	index += l.offset
-	return &l.chunks[index/messagesPerChunk][index%messagesPerChunk]
+	if chunk := index / messagesPerChunk; chunk < len(l.chunks) {
+		return l.chunks[chunk].at(index % messagesPerChunk)
+	}
+	return l.tail[index%messagesPerChunk]
 }
 
 // push appends the message with the given number. body is nil unless it is stored in parts.
@@ -45,10 +49,10 @@ func (l *messageLog) push(number uint64, m message, body *fsm.Body) {
 	if l.length >= deduplicationWindow {
 		l.forgetFingerprint(l.at(l.length-deduplicationWindow), number-deduplicationWindow)
 	}
-	if l.offset+l.length == len(l.chunks)*messagesPerChunk {
-		l.chunks = append(l.chunks, new([messagesPerChunk]message))
+	l.tail = append(l.tail, m)
+	if len(l.tail) == messagesPerChunk {
+		l.chunks, l.tail = append(l.chunks, packChunk(l.tail)), l.tail[:0]
 	}
-	*l.at(l.length) = m
 	l.length++
 	l.recent[m.fingerprint] = number
 	if body != nil {
@@ -58,10 +62,10 @@ func (l *messageLog) push(number uint64, m message, body *fsm.Body) {
 
 // pop removes the oldest message, which has the given number.
 func (l *messageLog) pop(number uint64) (message, *fsm.Body) {
-	m := *l.at(0)
+	m := l.at(0)
 	body := l.bodies[m.payloadSeq]
 	delete(l.bodies, m.payloadSeq)
-	l.forgetFingerprint(&m, number)
+	l.forgetFingerprint(m, number)
 	l.offset++
 	l.length--
 	switch {
@@ -74,7 +78,7 @@ func (l *messageLog) pop(number uint64) (message, *fsm.Body) {
 	return m, body
 }
 
-func (l *messageLog) forgetFingerprint(m *message, number uint64) {
+func (l *messageLog) forgetFingerprint(m message, number uint64) {
 	if l.recent[m.fingerprint] == number {
 		delete(l.recent, m.fingerprint)
 	}

@@ -124,7 +124,7 @@ func (a applier) removeOldestMessage(stream *Stream) {
 		}
 		sub.record.Next++
 		sub.isDirty = true
-		if a.isAddressedTo(&m, sub) {
+		if a.isAddressedTo(m, sub) {
 			a.countGap(stream, sub)
 		}
 	}

@@ -256,7 +256,7 @@ func (s *State) FinishEntry(e *fsm.Entry) {
 func (s *Stream) first() uint64 { return s.record.GetLast() + 1 - uint64(s.messages.length) }
 
 // message returns the retained message with this number.
-func (s *Stream) message(number uint64) *message { return s.messages.at(int(number - s.first())) }
+func (s *Stream) message(number uint64) message { return s.messages.at(int(number - s.first())) }
 
 // findSubscription returns the function's subscription, or nil, and its index in s.subscriptions.
 func (s *Stream) findSubscription(function string) (sub *subscription, index int) {
