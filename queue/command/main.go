@@ -87,7 +87,7 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 
 func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	// Keep the garbage collector from running often while the heap is still small, until the node stops.
-	defer heap.EnsureHeadroom()()
+	defer heap.EnsureHeadroomForBuffers()()
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}

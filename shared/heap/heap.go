@@ -30,17 +30,26 @@ const (
 //
 // With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get Go's
 // default. GOMEMLIMIT still applies, and EnsureHeadroom does nothing if GOGC is set.
-func EnsureHeadroom() (release func()) {
+func EnsureHeadroom() (release func()) { return startTuner(false) }
+
+// EnsureHeadroomForBuffers is like EnsureHeadroom, for a program whose heap may consist mostly of byte buffers.
+// The collector does not scan those, so more headroom for them would cost memory and save little CPU time. The
+// headroom exceeds both 32 MiB and Go's default only up to three times the part of the heap that has pointers.
+func EnsureHeadroomForBuffers() (release func()) { return startTuner(true) }
+
+func startTuner(discountsBuffers bool) (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	tuner := &gcTuner{gcPercent: defaultPercent}
+	tuner := &gcTuner{gcPercent: defaultPercent, discountsBuffers: discountsBuffers}
 	tuner.adjustAndRearm()
 	return tuner.release
 }
 
 // A gcTuner adjusts the GC percentage to the live heap after each collection.
 type gcTuner struct {
+	discountsBuffers bool // see EnsureHeadroomForBuffers
+
 	mu        sync.Mutex
 	gcPercent int
 	// released is true once tuning has stopped and Go's default has been restored.
@@ -55,7 +64,11 @@ func (g *gcTuner) adjustAndRearm() {
 	if g.released {
 		return
 	}
-	g.setPercent(gcPercentFor(liveBytes()))
+	maxBoost := uint64(maxBoostedHeadroomBytes)
+	if g.discountsBuffers {
+		maxBoost = min(maxBoost, 3*readMetric("/gc/scan/heap:bytes"))
+	}
+	g.setPercent(gcPercentFor(liveBytes(), maxBoost))
 	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
 	runtime.AddCleanup(new([16]byte), (*gcTuner).adjustAndRearm, g)
 }
@@ -78,16 +91,18 @@ func (g *gcTuner) setPercent(percent int) {
 }
 
 // gcPercentFor returns the GC percentage for a live heap of the given size, which is zero before the first
-// collection.
-func gcPercentFor(liveHeapBytes uint64) int {
+// collection. maxBoostBytes caps the headroom of a medium-sized heap.
+func gcPercentFor(liveHeapBytes, maxBoostBytes uint64) int {
 	liveHeapBytes = max(liveHeapBytes, 1)
-	headroom := max(liveHeapBytes, minHeadroomBytes, min(2*liveHeapBytes, maxBoostedHeadroomBytes))
+	headroom := max(liveHeapBytes, minHeadroomBytes, min(2*liveHeapBytes, maxBoostBytes))
 	return int(min(headroom*defaultPercent/liveHeapBytes, maxPercent))
 }
 
 // liveBytes returns the size of the live heap after the last collection.
-func liveBytes() uint64 {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+func liveBytes() uint64 { return readMetric("/gc/heap/live:bytes") }
+
+func readMetric(name string) uint64 {
+	samples := []metrics.Sample{{Name: name}}
 	metrics.Read(samples)
 	return samples[0].Value.Uint64()
 }

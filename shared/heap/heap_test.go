@@ -51,6 +51,25 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroomBytes })
 }
 
+func TestOnlyPointersRaiseHeadroomForBuffers(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer EnsureHeadroomForBuffers()()
+	const size = 28 << 20
+	pointers := make([]*byte, size/8)
+	runtime.GC()
+	waitForGoal(t, "about three times the live heap", func(goal, live uint64) bool {
+		return live > size && goal > live*5/2
+	})
+	runtime.KeepAlive(pointers)
+
+	buffer := make([]byte, size)
+	runtime.GC()
+	waitForGoal(t, "the live heap plus minHeadroom", func(goal, live uint64) bool {
+		return live > size && goal-live <= minHeadroomBytes*12/10
+	})
+	runtime.KeepAlive(buffer)
+}
+
 func TestGOGCDisablesTuning(t *testing.T) {
 	t.Setenv("GOGC", "50")
 	goalBefore := heapGoal()
@@ -65,7 +84,7 @@ func TestGCPercentForLiveHeapSize(t *testing.T) {
 		0: 800, 1 << 20: 800, 4 << 20: 800, 8 << 20: 400, 16 << 20: 200, 26 << 20: 200, 32 << 20: 200, 48 << 20: 133,
 		64 << 20: 100, 1 << 30: 100,
 	} {
-		if got := gcPercentFor(live); got != want {
+		if got := gcPercentFor(live, maxBoostedHeadroomBytes); got != want {
 			t.Errorf("percentFor(%d) = %d, want %d", live, got, want)
 		}
 	}

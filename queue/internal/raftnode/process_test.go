@@ -43,7 +43,7 @@ type processConfig struct {
 
 func TestMain(m *testing.M) {
 	if config := os.Getenv(nodeProcessEnv); config != "" {
-		defer heap.EnsureHeadroom()() // tunes the garbage collector as the queue's main function does
+		defer heap.EnsureHeadroomForBuffers()() // tunes the garbage collector as the queue's main function does
 		if err := runNodeProcess(config); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)

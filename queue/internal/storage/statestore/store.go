@@ -464,7 +464,8 @@ func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 				return refErr
 			}
 			if isReference {
-				value = make([]byte, r.length)
+				// Grow keeps the allocation's spare capacity, so appending a few headers rarely copies a large payload.
+				value = slices.Grow([]byte(nil), int(r.length))[:r.length]
 				return s.readFromLog(r, value)
 			}
 		}
