@@ -172,7 +172,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.dispatcher = dispatch.New(dispatch.Config{
 		NodeName: c.Name, Raft: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
 		Bus: a.busClient, Limits: limits, IsOpenToExternalWorkers: a.streams.IsOpenToExternalWorkers,
-		LeaderRedirect: adapter.leaderHint, Logger: a.log,
+		BelongsToOtherNamespace: a.streams.BelongsToOtherNamespace, LeaderRedirect: adapter.leaderHint, Logger: a.log,
 		// This returns the reason why a function's response may not be stored, or "" if it may.
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)

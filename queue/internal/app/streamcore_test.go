@@ -182,6 +182,78 @@ func TestStreamDeadLetterOutlivesItsMessage(t *testing.T) {
 	})
 }
 
+// putInNamespace adds a function of a namespace other than that of SlimFaas to the table of a single node. It has one
+// ready replica, and subscribes to "orders" as private if subscribes is set.
+func (c *cluster) putInNamespace(name, namespace string, subscribes bool) {
+	spec := function.Default()
+	if subscribes {
+		subscribeToOrders(3600, 10)(&spec)
+		spec.SubscribeStreams[0].Visibility = function.Private
+	}
+	c.functionTableVersion++
+	functionTable := c.waitForLeader().functionTable
+	functionTable.Apply(&wire.FunctionRecord{
+		Name: name, Namespace: namespace, OwnNamespace: "slimfaas", Specification: function.Encode(spec),
+		Version: &wire.Version{Epoch: 1, Seq: c.functionTableVersion}, Wanted: 1, ListsStreams: true,
+		Replicas: []*wire.Replica{{
+			Name: namespace + "-0", Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
+		}},
+	})
+	functionTable.MarkSynced()
+}
+
+func TestPrivateStreamReachesOnlyItsNamespace(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, allowStreams)
+	leader, edge := c.attachEdgeToLeader("edge-0", "a", 1)
+	edge.startHeartbeats(t.Context())
+	client := c.clientAs("edge", leader)
+	c.putInNamespace("billing", "team-a", true)
+	generation := c.awaitSubscribers("billing").Generation
+	c.putInNamespace("intruder", "team-b", true)
+	c.eventually("the other namespace is refused", func() bool { return len(leader.streams.Refusals("orders")) == 1 })
+	if leader.streams.Subscribe(t.Context(), "orders", generation, "intruder") == nil ||
+		leader.streams.Replay(t.Context(), "orders", generation, "intruder", streams.Position{}) == nil {
+		t.Error("an operator can pass a private stream to another namespace")
+	}
+	order := newOrder(t, "secret")
+	order.Access = stream.Access{Internal: true, Namespace: "team-a"}
+	messageID := c.appendToStream(order)
+	grant := edge.expectMessage(t, messageID, "secret")
+	if grant.GetFunction() != "billing" {
+		t.Fatalf("%s got the message", grant.GetFunction())
+	}
+	edge.respond(grant, 400)
+	edge.expectAck(grant, wire.Code_CODE_OK)
+
+	// Workers of another namespace can register a name that has only dead letters.
+	id := raftcmd.ID(grant.GetId())
+	redrive := func() {
+		results, _, err := leader.node.Propose(t.Context(), []raftcmd.Command{
+			raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "billing", ID: id}},
+		})
+		if err != nil || results[0].Count != 1 {
+			t.Fatal(results, err)
+		}
+	}
+	c.putInNamespace("billing", "team-b", false)
+	c.awaitSubscribers()
+	for range 2 { // the second time, the stream no longer exists
+		redrive()
+		c.eventually("the message is withheld", func() bool {
+			call := c.getCall(client, id[:], 0)
+			return call.GetState() == wire.CallState_CALL_STATE_DEAD && call.GetLastStatus() == 403
+		})
+		_ = leader.streams.Delete(t.Context(), "orders", generation)
+	}
+
+	c.putInNamespace("billing", "team-a", false)
+	redrive()
+	if grant = edge.nextGrant(); grant.GetReplica() != "team-a-0" {
+		t.Errorf("the message went to %s", grant.GetReplica())
+	}
+}
+
 func TestStreamMessageWithUploadedBodyIsSharedAndReplayed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, allowStreams)

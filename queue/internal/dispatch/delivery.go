@@ -12,6 +12,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// resultOtherNamespace ends an attempt whose stream message is withheld. It has the status with which an edge
+// withholds a message.
+var resultOtherNamespace = attemptResult{
+	outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 403,
+	reason: "not sent: the message belongs to another namespace than the function",
+}
+
+// isForOtherNamespace reports whether an attempt delivers a stream message that its function must not get.
+func (d *Dispatcher) isForOtherNamespace(att *attempt, functionName string, isForWorker bool) bool {
+	delivery, isDelivery := stream.DeliveryOf(att.Call)
+	return isDelivery && (delivery.Private || isForWorker) && d.config.BelongsToOtherNamespace(att.ID, functionName)
+}
+
 // readPayload returns the stored request that an edge sends for an attempt. If the call delivers a stream message,
 // the request gets the headers that name the message. spec is nil if the function has left the table.
 func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isForWorker bool) ([]byte, error) {

@@ -90,6 +90,9 @@ type Config struct {
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
 	// IsOpenToExternalWorkers reports whether a worker that connected without credentials may get a stream message.
 	IsOpenToExternalWorkers func(stream.Delivery) bool
+	// BelongsToOtherNamespace reports whether a call's stream message must be withheld from the function with this
+	// name in the function table.
+	BelongsToOtherNamespace func(id raftcmd.ID, functionName string) bool
 	// LeaderRedirect returns the message that redirects an edge to the current leader.
 	LeaderRedirect func() *wire.NotLeader
 	Logger         *slog.Logger

@@ -247,6 +247,11 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
+	if d.isForOtherNamespace(att, functionName, isForWorker) {
+		d.withAssigner(a, func(now time.Time) { a.finishAttempt(att, resultOtherNamespace, now) })
+		d.wakeProposer.Send()
+		return nil
+	}
 	payload, err := d.readPayload(att, spec, isForWorker)
 	if err != nil {
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)

@@ -145,3 +145,19 @@ func (s *Service) OnFunctionChanged(entry *table.Entry) {
 func (s *Service) IsOpenToExternalWorkers(d stream.Delivery) bool {
 	return !d.Private && s.declarations.claimsOn(d.Stream).private == 0
 }
+
+// BelongsToOtherNamespace reports whether a call delivers a message that the function must not get because of its
+// namespace. A call outlives its subscription as a dead letter, and meanwhile a worker or a workload of another
+// namespace can take the function's name.
+func (s *Service) BelongsToOtherNamespace(id raftcmd.ID, functionName string) bool {
+	entry, found := s.config.Table.Get(functionName)
+	if !found || entry.Record.GetDeleted() {
+		return false // the attempt can only reach a replica of the previous record
+	}
+	var namespace string
+	var isRestricted bool
+	s.config.Node.View(func(m *fsm.Machine) {
+		namespace, isRestricted = fsm.StateOf[*stream.State](m).RequiredNamespace(id)
+	})
+	return isRestricted && namespace != NamespaceOf(entry.Record)
+}

@@ -98,6 +98,22 @@ func (s *State) HasSubscription(id raftcmd.ID) bool {
 	return s != nil && s.deliveries[id] != nil && s.deliveries[id].subscription != nil
 }
 
+// RequiredNamespace returns the only namespace to which the call with this ID may be delivered: the owner of a private
+// stream, even a deleted one, or else the audience of a retained message. ok is false if there is no such restriction.
+func (s *State) RequiredNamespace(id raftcmd.ID) (namespace string, ok bool) {
+	d := s.deliveries[id]
+	if d == nil {
+		return "", false
+	}
+	if record := d.use.stream.record; record.GetPrivate() {
+		return record.GetNamespace(), true
+	}
+	if m, _ := d.use.stream.Message(d.use.number); m.Audience != nil {
+		return *m.Audience, true
+	}
+	return "", false
+}
+
 // Permits reports whether a caller may know of the stream and publish to it.
 func (s *Stream) Permits(caller Access) bool {
 	return !s.record.GetPrivate() || caller.Internal && caller.Namespace == s.record.GetNamespace()
