@@ -22,16 +22,17 @@ import (
 // fixtureIndex describes what a fixture, the archived state directory of an earlier release, contains. It is
 // stored as NAME.json next to the archive NAME.tar.zst.
 type fixtureIndex struct {
-	WrittenBy    string                `json:"By"` // version of the program that wrote the fixture
-	Installation string                // installation ID
-	Functions    []any                 // call counters per function, from `queue inspect`
-	Calls        map[string]storedCall // by call ID
-	DeadLetters  int                   `json:"Dead"`       // number of dead letters of the function that responds with 400
-	Responses    map[string]any        `json:"Answers"`    // the writing release's GET responses, by path
-	Data         map[string]string     `json:",omitempty"` // ETag and digest of values and files, by path
-	Secrets      map[string]string     // hashes of the secret files, by name
-	Certificates map[string]string     // hashes of the files from `scaler certs init --dir`
-	CAKeptUntil  time.Time             `json:"Authority"` // after this, the programs may rotate the CAs
+	WrittenBy    string                  `json:"By"` // version of the program that wrote the fixture
+	Installation string                  // installation ID
+	Functions    []any                   // call counters per function, from `queue inspect`
+	Calls        map[string]storedCall   // by call ID
+	DeadLetters  int                     `json:"Dead"`       // number of dead letters of the function that responds with 400
+	Responses    map[string]any          `json:"Answers"`    // the writing release's GET responses, by path
+	Data         map[string]string       `json:",omitempty"` // ETag and digest of values and files, by path
+	Streams      map[string]storedStream `json:",omitempty"` // by name
+	Secrets      map[string]string       // hashes of the secret files, by name
+	Certificates map[string]string       // hashes of the files from `scaler certs init --dir`
+	CAKeptUntil  time.Time               `json:"Authority"` // after this, the programs may rotate the CAs
 }
 
 // storedCall is an async call in a fixture, as its caller submitted it.

@@ -32,6 +32,13 @@ var asyncConfig = map[string]string{
 	fnHangs:        `{}`,
 }
 
+// streamAnnotations holds the subscriptions of the functions. Releases without streams ignore them.
+var streamAnnotations = map[string]string{
+	fnNotReady:     `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"`,
+	fnStoresResult: `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"`,
+	fnReturns400:   `, SlimFaas/SubscribeStream: "Private:` + streamWithDeadLetters + `", SlimFaas/StreamMaxLength: "1"`,
+}
+
 // request summarizes an HTTP request, so that what a caller sent can be compared with what a function
 // received.
 type request struct {
@@ -56,7 +63,7 @@ type fakeFunctions struct {
 	unblocked chan struct{} // closed to let all calls through
 
 	mu       sync.Mutex
-	received map[string]request // last request of each call, by call ID; guarded by mu
+	received map[string]request // last request of each call, by call ID or deliveryKey; guarded by mu
 }
 
 func newFakeFunctions(t *testing.T) *fakeFunctions {
@@ -69,8 +76,8 @@ func newFakeFunctions(t *testing.T) *fakeFunctions {
 		fmt.Fprintf(&yaml, `  %s:
     debugUrl: %s
     health: {path: /health, startupTimeoutSeconds: 86400}
-    annotations: {SlimFaas/Function: "true", SlimFaas/Configuration: '{"DefaultAsync":%s}'}
-`, name, server.URL, config)
+    annotations: {SlimFaas/Function: "true", SlimFaas/Configuration: '{"DefaultAsync":%s}'%s}
+`, name, server.URL, config, streamAnnotations[name])
 	}
 	f.yaml = yaml.String()
 	return f
@@ -106,6 +113,9 @@ func (f *fakeFunctions) serve(name string, w http.ResponseWriter, r *http.Reques
 	}
 	f.mu.Lock()
 	f.received[r.Header.Get("SlimFaas-Element-Id")] = got
+	if messageID := r.Header.Get("SlimFaas-Stream-Message-Id"); messageID != "" {
+		f.received[deliveryKey(name, messageID)] = got
+	}
 	f.mu.Unlock()
 	switch {
 	case name == fnReturns202:

@@ -75,6 +75,7 @@ func verifyFixture(t *testing.T, dir string, index fixtureIndex) {
 	s := startStack(t, cluster.Bin(), dir, newFakeFunctions(t), 3, "SLIMFAAS_LOCAL_TLS=true")
 	s.verifyContents(index)
 	s.verifyDelivery(index)
+	s.verifyStreamDelivery(index)
 	index.verifySecretsUnchanged(t, index.Secrets, filepath.Join(statePath, "secrets"))
 	s.Stop(syscall.SIGTERM)
 
@@ -129,6 +130,7 @@ func (s *stack) verifyContents(index fixtureIndex) {
 	for path, before := range index.Data {
 		expectPreserved(s.t, "/data/"+path, before, s.dataFingerprint(path))
 	}
+	s.verifyStreamBodies(index)
 	for id, call := range index.Calls {
 		if call.Result != "" {
 			status, header, body := s.send(http.MethodGet, "/async-calls/"+id+"/result", "", nil)

@@ -167,8 +167,8 @@ func (w fixtureWriter) waitForState(state string, ids ...string) {
 	}
 }
 
-// storeAll stores calls in every state, a manually set replica count, job runs, and values and files of the
-// data API.
+// storeAll stores calls in every state, a manually set replica count, job runs, values and files of the
+// data API, and streams.
 func (w fixtureWriter) storeAll() {
 	w.t.Helper()
 	withHeader := func(name, value string) storedCall { return storedCall{Headers: map[string]string{name: value}} }
@@ -203,6 +203,7 @@ func (w fixtureWriter) storeAll() {
 	w.storeData()
 
 	w.DeadLetters = len(deadCallIDs)
+	w.storeStreams()
 	_, _, result := w.send(http.MethodGet, "/async-calls/"+storedResultID+"/result", "", nil)
 	c := w.Calls[storedResultID]
 	c.Result = string(result)
