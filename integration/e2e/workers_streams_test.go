@@ -26,6 +26,7 @@ func TestWorkerStreams(t *testing.T) {
 		"delivery": testWorkerStreamDelivery, "callbacks": testWorkerStreamCallbacks,
 		"conflicts": testWorkerStreamConflicts, "large messages": testWorkerStreamLargeMessages,
 		"external workers": testExternalWorkerStreams, "command line": testStreamCommands,
+		"name takeover": testExternalWorkerTakesName, "shared name": testExternalWorkerSharesName,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -258,6 +259,57 @@ func testExternalWorkerStreams(w streamWorkers) {
 	w.waitForOutput("dead-letters ls inside", "an external worker gets only public messages")
 	if len(insideCalls) > 0 {
 		w.T.Errorf("the external worker got %+v", <-insideCalls)
+	}
+}
+
+// testExternalWorkerTakesName checks that an external worker gets nothing of a private stream's backlog by registering
+// the name of an absent subscriber.
+func testExternalWorkerTakesName(w streamWorkers) {
+	config, calls := w.newWorker("payroll", "salaries", "Private")
+	w.StartWorker(config).Stop()
+	w.WaitForReadyWorkers("payroll", harness.Exactly(0))
+	for range 3 {
+		w.publish("salaries", nil, []byte("secret"))
+	}
+	for _, visibility := range []string{"Private", "Public"} {
+		claiming, _ := w.newWorker("payroll", "salaries", visibility)
+		claiming.From = harness.ExternalIP
+		w.expectPostponed(claiming)
+	}
+	w.waitForOutput("streams salaries", "payroll 3 0 0")
+
+	// Without the subscription, the worker is admitted. Calls start in order, so the messages would precede this one.
+	config.From, config.Configuration = harness.ExternalIP, ""
+	w.StartWorker(config)
+	id := w.Enqueue(0, "payroll/", nil)
+	got := harness.Receive(w.T, calls)
+	w.waitForOutput("streams salaries", "(none)")
+	if got.ElementID != id || len(calls) > 0 {
+		w.T.Errorf("the external worker got %+v, and %d more calls", got, len(calls))
+	}
+}
+
+// testExternalWorkerSharesName checks that an external worker cannot join the connected workers of a private stream's
+// subscriber, either with their configuration or without it.
+func testExternalWorkerSharesName(w streamWorkers) {
+	config, _ := w.newWorker("auditor", "ledger", "Private")
+	w.WaitForRegistration(w.DialWorker(config))
+	config.From = harness.ExternalIP
+	w.expectPostponed(config)
+	config.Configuration = ""
+	w.ExpectRejection(config, "different configuration")
+}
+
+// expectPostponed checks that a worker is told to try again instead of being registered.
+func (w streamWorkers) expectPostponed(config dialin.Config) {
+	w.T.Helper()
+	worker := w.DialWorker(config)
+	defer worker.Stop()
+	history := w.WaitForWorker(worker, "the worker is told to try again", func(h dialin.History) bool {
+		return slices.Contains(h.Closes, websocket.CloseTryAgainLater)
+	})
+	if history.Registered > 0 {
+		w.T.Errorf("a worker has registered with %s", config.Configuration)
 	}
 }
 
