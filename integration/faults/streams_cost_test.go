@@ -280,6 +280,7 @@ func TestChaosIdleStreamsWriteNothing(t *testing.T) {
 	failing := harness.Subscriber{Respond: func(harness.Delivery) int { return http.StatusBadRequest }}
 	c := cluster.Start(t, cluster.Options{Functions: harness.NewRecords(t).FunctionsYAML(
 		new(harness.Subscriber).Function(t, "done", "SubscribeStream", "orders,empty"),
+		harness.Function{Name: "paused", Annotations: map[string]string{"SubscribeStream": "orders"}},
 		failing.Function(t, "failing", "SubscribeStream", "orders", "StreamMaxAge", "48h"),
 		new(harness.Subscriber).Function(t, "expiring", "SubscribeStream", "expired", "StreamMaxAge", "1s"),
 		new(harness.Subscriber).Function(t, "conflicting", "SubscribeStream", "Private:disputed"),
@@ -287,15 +288,19 @@ func TestChaosIdleStreamsWriteNothing(t *testing.T) {
 	)})
 	orders := harness.StreamClient{T: t, Cluster: c, Stream: "orders"}
 	expired := harness.StreamClient{T: t, Cluster: c, Stream: "expired"}
-	orders.WaitForSubscribers("done", "failing")
+	orders.WaitForSubscribers("done", "failing", "paused")
 	expired.WaitForSubscribers("expiring")
 	w := harness.WorkerCluster{T: t, Cluster: c}
-	// The absent worker has no backlog, because the scaler saves the activity of a function for which calls wait.
-	absentWorker := startStreamWorker(w, "absent", &harness.Subscriber{}, "empty")
+	// Messages wait for an absent worker and for a paused function.
+	absentWorker := startStreamWorker(w, "absent", &harness.Subscriber{}, "empty", "orders")
 	empty := harness.StreamClient{T: t, Cluster: c, Stream: "empty"}
 	empty.WaitForSubscribers("absent")
 	absentWorker.Stop()
 	w.WaitForReadyWorkers("absent", harness.Exactly(0))
+	operatorURL := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
+	if out, err := harness.RunEdgeClient(t, operatorURL, "", "pause", "paused"); err != nil {
+		t.Fatalf("pausing: %v: %s", err, out)
+	}
 	orders.PublishMany(3, 10)
 	expired.PublishMany(3, 10)
 	harness.StreamClient{T: t, Cluster: c, Stream: "unsubscribed"}.PublishMany(3, 10)

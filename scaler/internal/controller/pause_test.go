@@ -38,6 +38,23 @@ func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 	})
 }
 
+func TestCallsWaitingForPausedFunctionAreNotSavedAsActivity(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("db", nil)
+		fx.applyOverrideOp(hold.PauseOp("db"))
+		fx.queue.demand = &wire.DemandReport{
+			Term: 1, Full: true, Parts: 1, Functions: []*wire.FunctionDemand{{Function: "db", Queued: 1}},
+		}
+		_ = fx.runAsLeader(1, func() {
+			fx.sendFullReports()
+			fx.sleep(10 * time.Second)
+			before := fx.queue.operationCount()
+			fx.assertNever("activity is saved", time.Minute, func() bool { return fx.queue.operationCount() > before })
+		})
+	})
+}
+
 func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 	t.Parallel()
 	// Each key is part of the expected refusal. The empty key is the case in which the pause is allowed.

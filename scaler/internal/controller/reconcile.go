@@ -239,9 +239,12 @@ func (t *leaderTerm) decisionInputs(
 		// idle time.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.ScaledFromZeroAt)
 		// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
-		// the queue's state has been read, activeAt lacks the stored time and may be wrong.
-		if activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() &&
-			activeAt.After(t.activityToSave[name]) {
+		// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
+		// an absent worker or a paused function for days. The next leader sees them in the queue, so their
+		// waiting is not saved, and the queue's log stays idle.
+		isStalled := calls.Queued > 0 && (paused || fn.Kind == wire.KindWorker && len(fn.Replicas) == 0)
+		activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt)
+		if !isStalled && !t.queueState.readAt.IsZero() && activeAt.After(t.activityToSave[name]) {
 			t.activityToSave[name] = activeAt
 		}
 		inputs = append(inputs, input)
