@@ -252,9 +252,13 @@ func testExternalWorkerStreams(w streamWorkers) {
 	w.waitForOutput("streams payments", "inside 1 1 0")
 	insideWorker.Stop()
 	w.WaitForReadyWorkers("inside", harness.Exactly(0))
-	inside.From, inside.Configuration = harness.ExternalIP, ""
-	w.StartWorker(inside)
+	inside.Configuration = ""
+	insideWorker = w.StartWorker(inside)
 	w.waitForOutput("streams payments", "(none)")
+	insideWorker.Stop()
+	w.WaitForReadyWorkers("inside", harness.Exactly(0))
+	inside.From = harness.ExternalIP
+	w.StartWorker(inside)
 	w.waitForOutput("dead-letters redrive inside", "1 dead letter of inside")
 	w.waitForOutput("dead-letters ls inside", "an external worker gets only public messages")
 	if len(insideCalls) > 0 {
@@ -262,8 +266,8 @@ func testExternalWorkerStreams(w streamWorkers) {
 	}
 }
 
-// testExternalWorkerTakesName checks that an external worker gets nothing of a private stream's backlog by registering
-// the name of an absent subscriber.
+// testExternalWorkerTakesName checks that an external worker can neither get nor drop a private stream's backlog by
+// registering the name of an absent subscriber.
 func testExternalWorkerTakesName(w streamWorkers) {
 	config, calls := w.newWorker("payroll", "salaries", "Private")
 	w.StartWorker(config).Stop()
@@ -276,16 +280,17 @@ func testExternalWorkerTakesName(w streamWorkers) {
 		claiming.From = harness.ExternalIP
 		w.expectPostponed(claiming)
 	}
+	withoutStream := config
+	withoutStream.From, withoutStream.Configuration = harness.ExternalIP, ""
+	w.expectPostponed(withoutStream)
 	w.waitForOutput("streams salaries", "payroll 3 0 0")
+	if len(calls) > 0 {
+		w.T.Errorf("the external worker got %+v", <-calls)
+	}
 
-	// Without the subscription, the worker is admitted. Calls start in order, so the messages would precede this one.
-	config.From, config.Configuration = harness.ExternalIP, ""
 	w.StartWorker(config)
-	id := w.Enqueue(0, "payroll/", nil)
-	got := harness.Receive(w.T, calls)
-	w.waitForOutput("streams salaries", "(none)")
-	if got.ElementID != id || len(calls) > 0 {
-		w.T.Errorf("the external worker got %+v, and %d more calls", got, len(calls))
+	for range 3 {
+		harness.Receive(w.T, calls)
 	}
 }
 
@@ -297,7 +302,7 @@ func testExternalWorkerSharesName(w streamWorkers) {
 	config.From = harness.ExternalIP
 	w.expectPostponed(config)
 	config.Configuration = ""
-	w.ExpectRejection(config, "different configuration")
+	w.expectPostponed(config)
 }
 
 // expectPostponed checks that a worker is told to try again instead of being registered.

@@ -19,3 +19,7 @@ const (
 
 // WorkerName returns the replica name of the worker with the given ID.
 func WorkerName(id string) string { return "ws-" + id[:min(len(id), 12)] }
+
+// ExternalWorkerHolder is the WorkerFunction.Holder of a worker that is admitted only because registration is open to
+// everyone.
+const ExternalWorkerHolder = "external"

@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // A worker is external if it is not authorized to serve its function name, and was admitted only because the
@@ -30,12 +31,12 @@ func (i Identity) authorize(allowedNames NameAllowlist, functionName string) (is
 // nameQuotaOwner returns the party against whose quota of function names the registration counts: the owner
 // of the API key, all external workers together, or "" for an internal caller, which the queue counts by
 // namespace.
-func (i Identity) nameQuotaOwner() string {
+func (i Identity) nameQuotaOwner(isExternal bool) string {
 	switch {
+	case isExternal:
+		return wire.ExternalWorkerHolder
 	case i.KeyOwner != "":
 		return "key:" + i.KeyOwner
-	case i.AllowExternal:
-		return "external"
 	}
 	return ""
 }

@@ -51,7 +51,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.identity.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
 		// Holder is the party whose quota of function names this name counts against.
-		Holder: c.identity.nameQuotaOwner(), ListsStreams: true,
+		Holder: c.identity.nameQuotaOwner(isExternal), ListsStreams: true,
 	}
 	c.hasStreams = len(r.Spec.SubscribeStreams) > 0
 	c.maxCalls = r.Spec.NumberParallelRequestPerPod

@@ -35,6 +35,10 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 		}
 		return false, ""
 	}
+	// The registration would end the subscription, and with it the backlog of an absent worker.
+	if f.GetHolder() == wire.ExternalWorkerHolder && declaresPrivateStream(state, f.GetName()) {
+		return false, "the name is not available to external workers"
+	}
 	spec, _ := function.Decode(f.GetSpecification()) // the scaler reports an invalid one as the function's problem
 	for _, wanted := range spec.SubscribeStreams {
 		stream, isPrivate := state.Stream(wanted.Name), wanted.Visibility != function.Public
@@ -48,6 +52,15 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 		}
 	}
 	return false, ""
+}
+
+// declaresPrivateStream reports whether a function has subscribed itself to a private stream.
+func declaresPrivateStream(state *streamfsm.State, name string) bool {
+	return slices.ContainsFunc(state.Streams(), func(stream *streamfsm.Stream) bool {
+		return stream.Info().Private && slices.ContainsFunc(stream.Subscribers(), func(sub streamfsm.Subscriber) bool {
+			return sub.Function == name && sub.Settings.GetDeclared()
+		})
+	})
 }
 
 // streamNamespace returns the namespace whose private streams a worker in the given namespace may use. The worker has
