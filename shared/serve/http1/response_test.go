@@ -167,7 +167,7 @@ func TestResponseHeaderValuesOutliveNextRead(t *testing.T) {
 	var parser ResponseParser
 	readValues := func(value string) []string {
 		raw := "HTTP/1.1 200 OK\r\nA: " + value + "\r\nContent-Length: 0\r\n\r\n"
-		resp, _ := parser.Read([]byte(raw)) //nolint:bodyclose // it has no body
+		resp, _ := parser.Read([]byte(raw))
 		return resp.Header["A"]
 	}
 	if first, second := readValues("1"), readValues("2"); first[0] != "1" || second[0] != "2" {

@@ -16,7 +16,7 @@ func wouldReadBlock(fd uintptr) bool {
 	var buf [1]byte
 	if !socket.Enabled() {
 		_, _, err := syscall.Recvfrom(int(fd), buf[:], flags)
-		return err == syscall.EAGAIN //nolint:errorlint // it is the errno itself
+		return err == syscall.EAGAIN
 	}
 	_, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd,
 		uintptr(unsafe.Pointer(&buf[0])), 1, flags, 0, 0) //nolint:gosec // the kernel writes at most one byte
