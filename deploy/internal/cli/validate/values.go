@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
@@ -14,25 +15,38 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/helm"
 )
 
-// valuesSchema is the compiled schema of the values of SlimFaas' Helm chart. knownKeys lists the keys of each
-// top-level section, and the top-level keys under "".
-var valuesSchema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
+// valuesSchemaURL names the embedded schema. It is absolute, because the compiler resolves a relative name against
+// the working directory, and then fails if that path needs escaping.
+const valuesSchemaURL = "mem:///values"
+
+// valuesSchema returns the compiled schema of the values of SlimFaas' Helm chart.
+var valuesSchema = sync.OnceValue(compileValuesSchema)
+
+// compileValuesSchema panics only if the schema that is embedded in this program is invalid.
+func compileValuesSchema() *jsonschema.Schema {
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(helm.Schema))
 	if err != nil {
-		panic(err) // cannot happen: the schema is embedded in this program
-	}
-	compiler := jsonschema.NewCompiler()
-	if err := compiler.AddResource("values", document); err != nil {
 		panic(err)
 	}
-	compiled := compiler.MustCompile("values")
-	// Helm itself defines "global", for values that a chart shares with its subcharts.
-	keysBySection := map[string][]string{"": append(slices.Sorted(maps.Keys(compiled.Properties)), "global")}
-	for name, property := range compiled.Properties {
-		keysBySection[name] = slices.Sorted(maps.Keys(property.Properties))
+	compiler := jsonschema.NewCompiler()
+	if err := compiler.AddResource(valuesSchemaURL, document); err != nil {
+		panic(err)
 	}
-	return compiled, keysBySection
-}()
+	return compiler.MustCompile(valuesSchemaURL)
+}
+
+// knownKeys returns the keys of a top-level section of the values, or the top-level keys if section is "".
+func knownKeys(section string) []string {
+	sections := valuesSchema().Properties
+	if section == "" {
+		// Helm itself defines "global", for values that a chart shares with its subcharts.
+		return append(slices.Sorted(maps.Keys(sections)), "global")
+	}
+	if schema := sections[section]; schema != nil {
+		return slices.Sorted(maps.Keys(schema.Properties))
+	}
+	return nil
+}
 
 // isHelmValues reports whether a document looks like values for the chart: it is neither a Kubernetes object
 // nor a Compose file, and at least half of its keys are known.
@@ -42,7 +56,7 @@ func isHelmValues(n *yaml.Node) bool {
 	}
 	knownCount := 0
 	for i := 0; i < len(n.Content); i += 2 {
-		if slices.Contains(knownKeys[""], n.Content[i].Value) {
+		if slices.Contains(knownKeys(""), n.Content[i].Value) {
 			knownCount++
 		}
 	}
@@ -58,7 +72,7 @@ func (r *Report) checkHelmValues(n *yaml.Node) {
 		return
 	}
 	var invalid *jsonschema.ValidationError
-	if err := valuesSchema.Validate(values); errors.As(err, &invalid) {
+	if err := valuesSchema().Validate(values); errors.As(err, &invalid) {
 		for _, cause := range leafErrors(invalid) {
 			valueNode, line := n, n.Line
 			for _, key := range cause.InstanceLocation {
@@ -74,7 +88,7 @@ func (r *Report) checkHelmValues(n *yaml.Node) {
 	}
 	r.warnUnknownKeys(n, "")
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		if name := n.Content[i].Value; len(knownKeys[name]) > 0 {
+		if name := n.Content[i].Value; len(knownKeys(name)) > 0 {
 			r.warnUnknownKeys(n.Content[i+1], name)
 		}
 	}
@@ -84,10 +98,10 @@ func (r *Report) checkHelmValues(n *yaml.Node) {
 // value n is, or "" if n is the whole document.
 func (r *Report) warnUnknownKeys(n *yaml.Node, section string) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
-		if name := n.Content[i].Value; !slices.Contains(knownKeys[section], name) {
+		if name := n.Content[i].Value; !slices.Contains(knownKeys(section), name) {
 			r.Findings = append(r.Findings, Finding{
 				Line: n.Content[i].Line, Name: strings.TrimPrefix(section+"."+name, "."),
-				Text: "unknown key is ignored" + didYouMean(name, knownKeys[section]),
+				Text: "unknown key is ignored" + didYouMean(name, knownKeys(section)),
 			})
 		}
 	}
@@ -111,7 +125,7 @@ func leafErrors(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
 // describeExpected returns the schema's description of the value at a location, or of its closest ancestor
 // that has one.
 func describeExpected(location []string) string {
-	description, currentSchema := "another type", valuesSchema
+	description, currentSchema := "another type", valuesSchema()
 	for _, key := range location {
 		if next := currentSchema.Properties[key]; next != nil {
 			currentSchema = next
