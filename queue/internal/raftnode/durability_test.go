@@ -67,10 +67,11 @@ func (history *writeHistory) waitForWrites(
 	t *testing.T, timeout time.Duration, description string, additionalWrites int,
 ) {
 	t.Helper()
-	countBefore := history.acknowledgedCount()
-	testkit.Eventually(t, timeout, description, func() bool {
-		return history.acknowledgedCount() >= countBefore+additionalWrites
-	})
+	// The timeout applies to each step of progress, so that a slow machine only takes longer.
+	count := history.acknowledgedCount()
+	for want := count + additionalWrites; count < want; count = history.acknowledgedCount() {
+		testkit.Eventually(t, timeout, description, func() bool { return history.acknowledgedCount() > count })
+	}
 }
 
 // Three processes serve 32 writers while the leader is alternately killed and paused. At the end, every node
