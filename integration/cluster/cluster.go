@@ -126,7 +126,7 @@ func New(t testing.TB, opts Options) *Cluster {
 	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTicksByPID: map[int]string{}}}
 	if c.State == "" {
 		//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
-		dir, err := os.MkdirTemp("", "slimfaas-test-")
+		dir, err := os.MkdirTemp("", "slimfaas-test-é 100%-")
 		if err != nil {
 			t.Fatalf("making a state directory: %v", err)
 		}

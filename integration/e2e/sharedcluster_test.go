@@ -109,7 +109,7 @@ func (o *clusterOwner) Cleanup(cleanup func()) { o.cleanups = append(o.cleanups,
 func (o *clusterOwner) Failed() bool { return o.anyTestFailed.Load() || o.TB.Failed() }
 
 func (o *clusterOwner) TempDir() string {
-	dir, err := os.MkdirTemp("", "slimfaas-shared-")
+	dir, err := os.MkdirTemp("", "slimfaas-shared-é 100%-")
 	if err != nil {
 		o.Fatal(err)
 	}

@@ -16,7 +16,7 @@ var RecorderPath string
 
 // Main builds the recorder, runs the tests and exits. Each suite calls it from TestMain.
 func Main(m *testing.M) {
-	dir, err := os.MkdirTemp("", "slimfaas-recorder-")
+	dir, err := os.MkdirTemp("", "slimfaas-recorder-é 100%-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "making a directory for the recorder:", err)
 		os.Exit(1)

@@ -180,7 +180,7 @@ func withProcessGroup(attr *syscall.SysProcAttr) *syscall.SysProcAttr {
 // removed when the test ends.
 func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
 	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
-	stateDir, err := os.MkdirTemp("", "up-")
+	stateDir, err := os.MkdirTemp("", "up-é 100%-")
 	if err != nil {
 		t.Fatalf("making a state directory: %v", err)
 	}
