@@ -5,21 +5,30 @@ SHELL := /bin/bash
 
 # The toolchain is pinned: see ADR 1.
 export GOTOOLCHAIN := go1.26.12
+# Go compiles every package again for each combination of these settings, so all targets use the same one. Only race
+# builds use cgo. user_go_env restores the user's settings.
+user_go_env := CGO_ENABLED='$(CGO_ENABLED)' GOFLAGS='$(GOFLAGS)'
+export GOFLAGS := $(filter-out -trimpath,$(or $(GOFLAGS),$(shell GOTOOLCHAIN=local go -C / env GOFLAGS))) -trimpath
+export CGO_ENABLED := 0
 MODULES  := shared edge queue scaler deploy integration
 VERSION  ?= $(shell git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)
 MANIFEST ?= deploy/local/slimfaas.local.yaml
 STATE    ?= .slimfaas/local
 comma    := ,
+# root is quoted for the shell, because the path of the clone may contain spaces.
+root     := "$(CURDIR)"
 
 include deploy/targets.mk .tools/targets.mk
 include integration/targets.mk $(addprefix integration/,$(addsuffix /targets.mk,bench web compose kube))
 include deploy/release/targets.mk
 
-.PHONY: run build test test-long lint generate up down help help-all FORCE
+.PHONY: run build install test test-race test-long lint generate up down help help-all FORCE
 run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] STATE=dir
-	@exec bin/local $(foreach f,$(subst $(comma), ,$(MANIFEST)),-f $(f)) --state $(STATE)
+	@exec env $(user_go_env) bin/local $(foreach f,$(subst $(comma), ,$(MANIFEST)),-f $(f)) --state $(STATE)
 build: programs ## build the slimfaas command and the server programs into bin/
-test: unit integration-short ## run the unit tests and the short integration tests
+install: install-command ## install the slimfaas command into Go's bin directory, or into GOBIN
+test: unit-plain integration-plain ## run the unit tests and the short integration tests
+test-race: unit integration-short ## run them with the race detector, and run the examples of the manual
 test-long: integration-long ## run the long integration tests
 lint: linters ## run formatters, vet and linters, and check for broken references in docs and comments
 generate: protobuf docs ## regenerate code and reference pages

@@ -1,6 +1,6 @@
 # Linters, generators, and the care of modules. The Makefile of the root includes this file.
-.PHONY: linters vuln tools protobuf docs tidy pins apidiff verify
-golangci = $(CURDIR)/bin/tools/golangci-lint run --config $(CURDIR)/.golangci.yml ./...
+.PHONY: linters vuln tools protobuf docs tidy pins last-release apidiff verify
+golangci = $(root)/bin/tools/golangci-lint run --config $(root)/.golangci.yml ./...
 linters: bin/tools/golangci-lint
 	@cd integration && go run ./docs check
 	@test -z "$$(gofmt -l $(MODULES))" || { gofmt -l $(MODULES); exit 1; }
@@ -29,7 +29,7 @@ bin/tools/golangci-lint: .tools/lint/go.mod
 	@mkdir -p bin/tools && cd .tools/lint && GOWORK=off go build -o ../../bin/tools/ tool
 
 protobuf: bin/tools/buf bin/tools/protoc-gen-go
-	@cd shared && PATH=$(CURDIR)/bin/tools:$$PATH ../bin/tools/buf generate
+	@cd shared && PATH=$(root)/bin/tools:"$$PATH" ../bin/tools/buf generate
 docs: docs-api ## generate the reference pages from the code
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
@@ -44,7 +44,9 @@ tidy: ## run go mod tidy in each module
 	@.tools/modules.sh tidy
 pins: ## pin the modules to each other at HEAD for `go install`; a workflow runs this after a merge
 	@.tools/modules.sh pins
-LAST_RELEASE := e8beddc9
+LAST_RELEASE := 22354806
+last-release:
+	@echo $(LAST_RELEASE)
 apidiff: bin/tools/apidiff ## fail if the exported Go API is incompatible with that of LAST_RELEASE
 	@.tools/apidiff/check.sh $(LAST_RELEASE)
 verify: tidy generate apidiff ## check that generated files are current, each module builds alone, and the Go API is compatible

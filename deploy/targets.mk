@@ -9,11 +9,12 @@ package_local := ./deploy/local
 package_allinone := ./deploy/local/allinone
 package_demo-function := ./deploy/local/demo-function
 
-# PLATFORM=linux/arm64 cross-compiles into a separate directory. Images are always for Linux.
-PLATFORM ?= $(if $(filter-out Linux,$(shell uname -s)),linux/$(shell go env GOARCH))
-target := $(if $(PLATFORM),bin/$(subst /,-,$(PLATFORM)),.)
+# PLATFORM=linux/arm64 cross-compiles into a separate directory. By default the programs are for this machine.
+PLATFORM ?=
+platform_dir = $(if $(1),bin/$(subst /,-,$(1)),.)
+target := $(call platform_dir,$(PLATFORM))
 target_env := $(if $(PLATFORM),GOOS=$(word 1,$(subst /, ,$(PLATFORM))) GOARCH=$(word 2,$(subst /, ,$(PLATFORM))))
-go_build = CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)'
+go_build = go build -ldflags '$(LDFLAGS)'
 
 .PHONY: programs
 programs:
@@ -22,18 +23,30 @@ programs:
 	  $(target_env) $(go_build) -o $(target)/bin/$(p) $(package_$(p)) &&) true
 	@$(if $(PLATFORM),echo "building bin/slimfaas for this machine" && $(go_build) -o bin/slimfaas $(package_slimfaas))
 
-.PHONY: images images-of-bin
+.PHONY: install-command
+install-command:
+	@go install -ldflags '$(LDFLAGS)' $(package_slimfaas)
+	@installed=$$(go list -f '{{.Target}}' $(package_slimfaas)); echo "installed $$installed ($(VERSION))"; \
+	[ "$$(command -v slimfaas)" -ef "$$installed" ] || \
+	  echo "To use it, run: export PATH=\"$$(dirname "$$installed"):\$$PATH\""
+
+.PHONY: images image-programs images-of-bin
+# Images are always for Linux.
+image_platform := $(or $(PLATFORM),$(if $(filter-out Linux,$(shell uname -s)),linux/$(shell go env GOARCH)))
+image_dir := $(call platform_dir,$(image_platform))
 export SLIMFAAS_REGISTRY ?= slimfaas
 export SLIMFAAS_TAG ?= dev
 image = $(SLIMFAAS_REGISTRY)/$(1):$(SLIMFAAS_TAG)
 image_files = $(if $(filter slimfaas,$(1)),bin/allinone bin/edge bin/queue bin/scaler bin/links,bin/$(1))
-docker_build = $(if $(PLATFORM),DOCKER_BUILDKIT=1) docker build -q $(if $(PLATFORM),--platform $(PLATFORM))
-images: build ## build the container images with docker: SLIMFAAS_REGISTRY=slimfaas SLIMFAAS_TAG=dev PLATFORM=linux/arm64
+docker_build = $(if $(image_platform),DOCKER_BUILDKIT=1) docker build -q $(addprefix --platform ,$(image_platform))
+images: image-programs ## build the container images with docker: SLIMFAAS_REGISTRY=slimfaas SLIMFAAS_TAG=dev PLATFORM=linux/arm64
 	@$(MAKE) --no-print-directory images-of-bin
+image-programs:
+	@$(MAKE) --no-print-directory programs PLATFORM=$(image_platform)
 images-of-bin: # build the images from the programs already in bin/
-	@mkdir -p $(target)/bin/links && ln -sfn /allinone $(target)/bin/links/wget
+	@mkdir -p $(image_dir)/bin/links && ln -sfn /allinone $(image_dir)/bin/links/wget
 	@$(foreach p,$(or $(ONLY),edge queue scaler slimfaas demo-function),echo "image $(call image,$(p))" && \
-	  tar -c --exclude=.keep LICENSE deploy/Dockerfile deploy/images -C $(target) $(call image_files,$(p)) | \
+	  tar -c --exclude=.keep LICENSE deploy/Dockerfile deploy/images -C $(image_dir) $(call image_files,$(p)) | \
 	  $(docker_build) -f deploy/Dockerfile --target $(p)-prebuilt -t $(call image,$(p)) - >/dev/null &&) true
 
 .PHONY: compose-up compose-down

@@ -3,49 +3,63 @@ results = grep --line-buffered -vE '^(=== |\?)'
 
 # Without a C compiler there is no race detector, and the tests run without the detector.
 bin/race/detector: FORCE
-	@mkdir -p $(@D) && .tools/race.sh >$@
+	@mkdir -p $(@D) && $(user_go_env) .tools/race.sh >$@
 race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 # By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
-race_env = GORACE=atexit_sleep_ms=0 $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
+race_env = GORACE=atexit_sleep_ms=0
+race_build_env = $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
 .PHONY: build-race
 build-race: bin/race/detector ## build the programs with the race detector into bin/race
 	@$(foreach p,$(PROGRAMS),echo "building bin/race/$(p)" && \
-	  $(race_env) go build $(race) -trimpath -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
+	  $(race_build_env) go build $(race) -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
-.PHONY: unit
+.PHONY: unit unit-plain unit-race
 # Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests run on their
 # own, because their elections are sensitive to load.
-unit_flags := -trimpath -ldflags="-s -w" -timeout 5m -parallel 6
+# The linters run go vet.
+unit_flags := -vet=off -ldflags="-s -w" -timeout 5m -parallel 6
 race_skipping_packages = \
   $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.SkipUnderRace' $(addprefix ./,$(MODULES)))))
-unit: bin/race/detector ## run the unit tests, with the race detector
+unit-plain: # run the unit tests without the race detector
+	@echo "testing the packages"
+	@go test $(unit_flags) -p 3 ./queue/...
+	@go test $(unit_flags) -p 4 ./edge/... ./scaler/... ./deploy/... ./shared/...
+unit: unit-race ## run the unit tests, with the race detector
+	@$(if $(race),go test $(unit_flags) $(race_skipping_packages))
+unit-race: bin/race/detector
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
-	@$(race_env) go test $(race) $(unit_flags) ./queue/...
-	@$(race_env) go test $(race) $(unit_flags) -p 3 ./edge/... ./scaler/... ./deploy/... ./shared/...
-	@$(if $(race),CGO_ENABLED=0 go test $(unit_flags) $(race_skipping_packages))
+	@$(race_build_env) go test $(race) $(unit_flags) ./queue/...
+	@$(race_build_env) go test $(race) $(unit_flags) -p 3 ./edge/... ./scaler/... ./deploy/... ./shared/...
 
-.PHONY: integration integration-short integration-long
+.PHONY: integration integration-plain integration-race integration-short integration-long manual
 # The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in
-# upgrade skip themselves without BASE. All other packages are quick, and run with the short tests.
-quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers)$$')
-processes = CGO_ENABLED=0 go test -trimpath -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
-integration-short: build build-race
+# upgrade skip themselves without BASE. manual has a target of its own. All other packages are quick.
+quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers|manual)$$')
+processes = go test -vet=off -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
+short_packages := ./e2e ./upgrade ./clients
+integration-plain: build
 	@echo "testing real processes"
-	@cd integration && $(race_env) SLIMFAAS_BIN=$(CURDIR)/bin/race $(processes) ./e2e ./upgrade ./clients
-	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin $(processes) $(quick_packages)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(short_packages) $(quick_packages)
+integration-race: build-race
+	@echo "testing real processes"
+	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(short_packages)
+integration-short: build integration-race
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(quick_packages) ./manual
+manual: build ## run the examples in README.md and docs/
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./manual
 # A test that waits for one of the CLUSTERS slots already counts against -parallel, so that limit is much higher.
 integration-long: build
-	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
-	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin $(processes) ./install ./servers
+	@cd integration && SLIMFAAS_BIN=$(root)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./install ./servers
 integration: build-race ## run the short and long tests with the race detector; CLUSTERS=n runs n stacks at once
 	@echo "testing real processes"
-	@cd integration && $(race_env) SLIMFAAS_BIN=$(CURDIR)/bin/race \
-	  go test $(race) -trimpath -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
+	@cd integration && $(race_build_env) SLIMFAAS_BIN=$(root)/bin/race \
+	  go test $(race) -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
 
 .PHONY: chaos fuzz apps
 chaos_tests := ^Test(Chaos|Workers$$|FullDisk|HungDisk|InvalidDataDirectory|PerCaller|Clients|OrdinaryServers)
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
-	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin \
+	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(root)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \
@@ -55,13 +69,14 @@ fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS
 	  done; \
 	done
 apps: build ## test the applications of docs/examples on the local stack; RUN=regexp
-	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin \
+	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(root)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
 # BASE=REF names the base commit. Its programs are compared with ours, upgraded to ours, or used to write stored data.
 ifdef BASE
 base_commit := $(shell git rev-parse --verify --quiet '$(BASE)^{commit}')
-BASE_BIN := $(CURDIR)/bin/base/$(or $(base_commit),$(error BASE=$(BASE) is not a commit of this clone))
+BASE_BIN := bin/base/$(or $(base_commit),$(error BASE=$(BASE) is not a commit of this clone))
+base_dir := $(root)/$(BASE_BIN)
 $(BASE_BIN):
 	@integration/bench/base.sh $(@F)
 endif
@@ -70,15 +85,15 @@ LENGTH ?= 3s
 
 .PHONY: timing surface upgrade data
 timing: build $(BASE_BIN) ## test latency and memory limits without the race detector; BASE=REF compares with a commit
-	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_BASE_BIN=$(BASE_BIN) ROUNDS=$(ROUNDS) \
+	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
 surface: build ## regenerate integration/surface/list.txt, the list of everything that users can rely on
-	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(CURDIR)/bin $(processes) -run '^TestSurface$$' ./surface
+	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(root)/bin $(processes) -run '^TestSurface$$' ./surface
 upgrade_tests = $(if $(BACK),-run '^Test(UpgradeUnderLoad$$|Downgrade)',-skip '^TestDowngrade')
 upgrade: build $(BASE_BIN) ## upgrade from BASE=REF under load, in three orders; BACK=1 tests the downgrade
 	@cd integration && $(if $(BACK),QUEUE_STATS_BYTES=0) \
-	  SLIMFAAS_BIN=$(if $(BACK),$(BASE_BIN),$(CURDIR)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(CURDIR)/bin,$(BASE_BIN)) \
+	  SLIMFAAS_BIN=$(if $(BACK),$(base_dir),$(root)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(root)/bin,$(base_dir)) \
 	  $(processes) $(upgrade_tests) -v ./upgrade
 data: $(BASE_BIN) ## write data directories with the programs of BASE=REF, for integration/stored
-	@cd integration && SLIMFAAS_BASE_BIN=$(BASE_BIN) go test -count=1 -run '^TestWriteFolders$$' -v ./stored
+	@cd integration && SLIMFAAS_BASE_BIN=$(base_dir) go test -count=1 -run '^TestWriteFolders$$' -v ./stored

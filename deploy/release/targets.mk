@@ -13,7 +13,7 @@ publish-files: # create a GitHub release from the files in dist/, with gh
 	@gh release create "$(VERSION)" --verify-tag --title "$(VERSION)" --notes-file dist/notes.txt \
 	  $(if $(findstring -,$(VERSION)),--prerelease) $(filter-out dist/notes.txt,$(wildcard dist/*))
 bin/tools/release: FORCE
-	@mkdir -p $(@D) && cd deploy/release && GOWORK=off go build -trimpath -o ../../$@ .
+	@mkdir -p $(@D) && cd deploy/release && GOWORK=off go build -o ../../$@ .
 
 .PHONY: e2e-install e2e-release tested-release
 # The tested release lies outside dist/, so that it is not published by mistake.
@@ -24,16 +24,16 @@ tested-release: bin/tools/release
 # HERE=1 builds packages only for this machine's platform. Only the reproducibility test needs the others.
 e2e-install: build tested-release ## test the packages on clean machines (needs root), and frameworks' starter projects: RUN=regexp
 	@cd deploy/release && GOWORK=off go test .
-	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_DIST=$(CURDIR)/bin/dist \
-	  go test -trimpath -tags timing -count=1 -timeout 30m -run '$(or $(RUN),.)' -v ./install | $(results)
+	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(root)/bin SLIMFAAS_DIST=$(root)/bin/dist \
+	  go test -tags timing -count=1 -timeout 30m -run '$(or $(RUN),.)' -v ./install | $(results)
 e2e-release: export SLIMFAAS_DIST := $(CURDIR)/bin/dist
 e2e-release: export VERSION := $(TESTED)
 e2e-release: kube-packages tested-release ## install and test a release's Compose file, manifests and chart (needs root)
-	@cd deploy/release && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/release.test .
-	@cd integration/kube/helm && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/kube-helm.test .
+	@cd deploy/release && GOWORK=off go test -c -o $(root)/bin/release.test .
+	@cd integration/kube/helm && GOWORK=off go test -c -o $(root)/bin/kube-helm.test .
 	@cd deploy/release && COMPOSE="$(COMPOSE)" \
-	  $(CURDIR)/integration/compose/engine.sh $(CURDIR)/bin/release.test -test.v
-	@cd integration/kube/helm && $(CURDIR)/bin/kubecluster -components ../components -- bash -euc \
-	  '$(push_tested) && $(CURDIR)/bin/kube-helm.test -test.v -test.run Release'
-push_tested = $(CURDIR)/bin/tools/release push -root $(CURDIR) -out bin/dist -version $(TESTED) \
+	  $(root)/integration/compose/engine.sh $(root)/bin/release.test -test.v
+	@cd integration/kube/helm && $(root)/bin/kubecluster -components ../components -- bash -euc \
+	  '$(push_tested) && $(root)/bin/kube-helm.test -test.v -test.run Release'
+push_tested = $(root)/bin/tools/release push -root $(root) -out bin/dist -version $(TESTED) \
   -images $(KUBE_REGISTRY)/slimfaas

@@ -1,9 +1,9 @@
 # Benchmarks. Included by the root Makefile.
 .PHONY: bench bench-queue bench-backlog bench-edge bench-scale
 figures = grep --line-buffered -vE '^(=== | *--- |PASS|\?)'
-bench_test = cd integration && SLIMFAAS_BIN=$(CURDIR)/bin go test -tags bench -count=1 -v ./bench
+bench_test = cd integration && SLIMFAAS_BIN=$(root)/bin go test -tags bench -count=1 -v ./bench
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
-AGAINST := $(if $(BASE),-against $(BASE_BIN))
+AGAINST := $(if $(BASE),-against $(base_dir))
 
 bench: bench-queue bench-edge ## benchmark against other software on this machine (docs/reference/benchmarks.md)
 bench-queue: build $(BASE_BIN) ## benchmark the queue against JetStream or BASE=REF; LENGTH=3s, ROUNDS=5

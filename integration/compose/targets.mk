@@ -1,21 +1,21 @@
 # Tests on Docker and Podman. Included by the root Makefile.
 .PHONY: e2e-compose e2e-podman e2e-compose-full e2e-compose-v5
 COMPOSE_TIMEOUT := 20m
-images_of_bin = $(MAKE) -C $(CURDIR) --no-print-directory images-of-bin
+images_of_bin = $(MAKE) -C $(root) --no-print-directory images-of-bin
 COMPOSE_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/docker.sock} COMPOSE="$(COMPOSE)" && \
-  (cd $(CURDIR)/scaler/internal/dockeragent && \
-    $(CURDIR)/bin/compose-conformance.test -test.v -test.run "$(or $(RUN),.)" -test.timeout 5m) && \
-  $(CURDIR)/bin/compose-e2e.test -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT) && \
-  cd allinone && $(CURDIR)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT)
+  (cd $(root)/scaler/internal/dockeragent && \
+    $(root)/bin/compose-conformance.test -test.v -test.run "$(or $(RUN),.)" -test.timeout 5m) && \
+  $(root)/bin/compose-e2e.test -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT) && \
+  cd allinone && $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT)
 PODMAN_TESTS = cd allinone && \
-  $(CURDIR)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile)" -test.timeout 5m
+  $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile)" -test.timeout 5m
 
 # Use the running engine if there is one. Otherwise engine.sh starts a private one.
-e2e-compose: build ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
-	@cd scaler && CGO_ENABLED=0 go test -c -trimpath -o $(CURDIR)/bin/compose-conformance.test \
+e2e-compose: image-programs ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
+	@cd scaler && go test -c -o $(root)/bin/compose-conformance.test \
 	  ./internal/dockeragent
-	@cd integration && CGO_ENABLED=0 go test -c -trimpath -tags compose -o $(CURDIR)/bin/compose-e2e.test ./compose && \
-	  go test -c -trimpath -tags compose -o $(CURDIR)/bin/allinone-e2e.test ./compose/allinone
+	@cd integration && go test -c -tags compose -o $(root)/bin/compose-e2e.test ./compose && \
+	  go test -c -tags compose -o $(root)/bin/allinone-e2e.test ./compose/allinone
 	@cd integration/compose && $$(docker version >/dev/null 2>&1 || echo ./engine.sh) \
 	  bash -euc '$(images_of_bin) && $(COMPOSE_TESTS)'
 	@$(if $(RUN),,$(MAKE) --no-print-directory e2e-podman)
@@ -32,4 +32,4 @@ e2e-compose-v5: bin/tools/docker-compose e2e-compose ## run e2e-compose with Com
 bin/tools/docker-compose: .tools/compose/go.mod
 	@echo "building Compose v5: the first time it takes some minutes"
 	@mkdir -p bin/tools && cd .tools/compose && \
-	  GOWORK=off go build -trimpath -ldflags '-s -w' -o ../../$@ github.com/docker/compose/v5/cmd
+	  GOWORK=off go build -ldflags '-s -w' -o ../../$@ github.com/docker/compose/v5/cmd

@@ -2,40 +2,42 @@
 .PHONY: kube-last-release kube-packages e2e-kube e2e-kube-full
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
-demo_as = -image $(1)=$(CURDIR)/bin/demo-function,PORT=$(2)
-KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):dev=$(CURDIR)/bin/$(p) \
-    -image slimfaas/$(p):next=$(CURDIR)/bin/$(p)$(comma)BUILD=next) \
-  -image slimfaas/recorder:dev=$(CURDIR)/bin/recorder,HOST=0.0.0.0,PORT=8080,RECORD=/dev/null \
-  -image slimfaas/tier:dev=$(CURDIR)/bin/tier \
+demo_as = -image $(1)=$(root)/bin/demo-function,PORT=$(2)
+KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):dev=$(root)/bin/$(p) \
+    -image slimfaas/$(p):next=$(root)/bin/$(p)$(comma)BUILD=next) \
+  -image slimfaas/recorder:dev=$(root)/bin/recorder,HOST=0.0.0.0,PORT=8080,RECORD=/dev/null \
+  -image slimfaas/tier:dev=$(root)/bin/tier \
   $(call demo_as,axaguildev/fibonacci-api:latest,5000) $(call demo_as,axaguildev/fibonacci-batch:latest,5000) \
   $(call demo_as,library/mysql:8.0,3306)
 KUBE_TIMEOUT := 20m
 # The upgrade runs last, because the next test would have to replace all of our pods again.
-kube_e2e = $(CURDIR)/bin/kube-e2e.test -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
+kube_e2e = $(root)/bin/kube-e2e.test -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
 kube_last := ^TestChangesUnderLoad
-KUBE_TESTS = $(CURDIR)/bin/kube-conformance.test -test.v \
+KUBE_TESTS = $(root)/bin/kube-conformance.test -test.v \
     -test.run "$(or $(RUN),^TestConformance)" && \
   $(if $(RUN),,$(kube_e2e) -test.skip $(kube_last) &&) $(kube_e2e) -test.run "$(or $(RUN),$(kube_last))"
 
 kube-packages: bin/kubecluster
 	@bin/kubecluster -missing >/dev/null
 bin/kubecluster: FORCE
-	@cd integration/kube && GOWORK=off go build -o $(CURDIR)/bin/kubecluster ./cmd/kubecluster
+	@cd integration/kube && GOWORK=off go build -o $(root)/bin/kubecluster ./cmd/kubecluster
 e2e-kube: kube-packages build ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
-	@cd scaler && go test -c -trimpath -o $(CURDIR)/bin/kube-conformance.test ./internal/orchestrator/kube
-	@cd integration && CGO_ENABLED=0 go build -trimpath -o $(CURDIR)/bin/recorder ./recorder
-	@cd integration/kube && GOWORK=off CGO_ENABLED=0 go build -trimpath -o $(CURDIR)/bin/tier ./cmd/tier
-	@cd integration/kube && GOWORK=off go test -c -trimpath -o $(CURDIR)/bin/kube-e2e.test ./e2e
+	@cd scaler && go test -c -o $(root)/bin/kube-conformance.test ./internal/orchestrator/kube
+	@cd integration && go build -o $(root)/bin/recorder ./recorder
+	@cd integration/kube && GOWORK=off go build -o $(root)/bin/tier ./cmd/tier
+	@cd integration/kube && GOWORK=off go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
-	  $(CURDIR)/bin/kubecluster -kwok -logs 4000 -components ../components $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
+	  $(root)/bin/kubecluster -kwok -logs 4000 -components ../components $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
 e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: KUBE_TIMEOUT := 3h
 e2e-kube-full: export HELM := $(CURDIR)/bin/helm
-e2e-kube-full: KUBE_TESTS += && cd ../helm && $(CURDIR)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
-e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(LAST_RELEASE))/edge
+e2e-kube-full: KUBE_TESTS += && cd ../helm && $(root)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
+# The test that uses this edge needs one without function ports.
+EDGE_WITHOUT_PORTS := e8beddc9
+e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
 e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
 kube-last-release:
-	@integration/bench/base.sh $$(git rev-parse $(LAST_RELEASE))
+	@integration/bench/base.sh $$(git rev-parse $(EDGE_WITHOUT_PORTS))
 bin/helm: FORCE
-	@cd integration/kube/helm && GOWORK=off go build -o $(CURDIR)/bin/helm helm.sh/helm/v3/cmd/helm && \
-	  GOWORK=off go test -c -o $(CURDIR)/bin/kube-helm.test .
+	@cd integration/kube/helm && GOWORK=off go build -o $(root)/bin/helm helm.sh/helm/v3/cmd/helm && \
+	  GOWORK=off go test -c -o $(root)/bin/kube-helm.test .

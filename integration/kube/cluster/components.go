@@ -65,7 +65,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		buildCmd := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o",
 			filepath.Join(tempDir, component.name), component.pkg)
 		buildCmd.Dir = filepath.Join(c.Source, component.dir)
-		buildCmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod", "CGO_ENABLED=0")
+		buildCmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod -trimpath", "CGO_ENABLED=0")
 		if out, err := buildCmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build %s: %w: %s", component.name, err, out)
 		}
