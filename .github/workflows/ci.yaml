@@ -27,4 +27,25 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
       # Tests that need root or a server that the runner lacks fail under CI=true. Here they are skipped instead.
-      - run: CI= make build test test-long
+      - run: CI= make test-race test-long
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
+      - run: .ci/first-run
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
+      - shell: bash
+        run: |
+          mkdir "My Projects" && go build -o "My Projects/slimfaas.exe" ./deploy/slimfaas
+          cd "My Projects" && ./slimfaas.exe --version

@@ -7,8 +7,10 @@ permissions: {contents: read}
 jobs:
   ci:
     uses: ./.github/workflows/ci.yaml
+  full:
+    uses: ./.github/workflows/full.yaml
   release:
-    needs: ci
+    needs: [ci, full]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     permissions: {contents: write, packages: write, id-token: write, attestations: write}
