@@ -12,23 +12,34 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxSocketPathLength is the longest path that fits into sockaddr_un (108 bytes including the NUL).
-const maxSocketPathLength = 107
+// maxSocketPathLength returns the longest path that fits into sockaddr_un on an operating system. Including the
+// NUL, that has 108 bytes on Linux and 104 on macOS.
+func maxSocketPathLength(goos string) int {
+	if goos == "darwin" {
+		return 103
+	}
+	return 107
+}
 
 // Listen creates the API socket in the state directory with the given mode; connecting requires write
 // permission. The caller must have exclusive use of the directory, because an existing socket is removed as
 // stale.
 func Listen(stateDir string, mode os.FileMode) (net.Listener, error) {
+	return listen(runtime.GOOS, stateDir, mode)
+}
+
+func listen(goos, stateDir string, mode os.FileMode) (net.Listener, error) {
 	path := filepath.Join(stateDir, wire.LocalSocket)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("removing an old socket: %w", err)
 	}
-	shortPath, release, err := shortSocketPath(stateDir)
+	shortPath, release, err := shortSocketPath(goos, stateDir)
 	if err != nil {
 		return nil, err
 	}
@@ -48,24 +59,62 @@ func Listen(stateDir string, mode os.FileMode) (net.Listener, error) {
 // SocketPath returns the socket's path for a child process whose working directory is the state directory.
 // The path is absolute unless that would be too long for a socket address.
 func SocketPath(stateDir string) string {
-	if path := filepath.Join(stateDir, wire.LocalSocket); len(path) <= maxSocketPathLength {
+	if path := filepath.Join(stateDir, wire.LocalSocket); len(path) <= maxSocketPathLength(runtime.GOOS) {
 		return path
 	}
 	return wire.LocalSocket
 }
 
 // shortSocketPath returns a path to the socket that fits into a socket address. If the real path is too long,
-// it opens the directory and goes through /proc/self/fd. The path is valid until release is called.
-func shortSocketPath(stateDir string) (path string, release func(), err error) {
+// it opens the directory and goes through /proc/self/fd, or through a symlink on macOS, which has no /proc.
+// The path is valid until release is called.
+func shortSocketPath(goos, stateDir string) (path string, release func(), err error) {
 	path = filepath.Join(stateDir, wire.LocalSocket)
-	if len(path) <= maxSocketPathLength {
+	if len(path) <= maxSocketPathLength(goos) {
 		return path, func() {}, nil
+	}
+	if goos == "darwin" {
+		return symlinkedSocketPath(stateDir)
 	}
 	dir, err := os.Open(stateDir)
 	if err != nil {
 		return "", nil, fmt.Errorf("opening the state directory: %w", err)
 	}
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), wire.LocalSocket), func() { dir.Close() }, nil
+}
+
+// symlinkedSocketPath returns a path to the socket through a temporary symlink to the state directory. The symlink
+// is in a new directory with mode 0700, so other users can neither follow nor replace it. Release removes both.
+func symlinkedSocketPath(stateDir string) (path string, release func(), err error) {
+	target, err := filepath.Abs(stateDir)
+	if err != nil {
+		return "", nil, fmt.Errorf("resolving the state directory: %w", err)
+	}
+	// $TMPDIR may itself be too long, or let other users rename its entries. /tmp is short and sticky.
+	dir, err := os.MkdirTemp("/tmp", "slimfaas-")
+	if err != nil {
+		return "", nil, fmt.Errorf("shortening the socket path: %w", err)
+	}
+	link := filepath.Join(dir, "state")
+	release = func() {
+		_ = os.Remove(link)
+		_ = os.Remove(dir)
+	}
+	if err := os.Symlink(target, link); err != nil {
+		release()
+		return "", nil, fmt.Errorf("shortening the socket path: %w", err)
+	}
+	return filepath.Join(link, wire.LocalSocket), release, nil
+}
+
+// dialSocket connects to the socket in the state directory.
+func dialSocket(ctx context.Context, goos, stateDir string) (net.Conn, error) {
+	shortPath, release, err := shortSocketPath(goos, stateDir)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return (&net.Dialer{Timeout: readTimeout}).DialContext(ctx, "unix", shortPath)
 }
 
 // Client talks to an agent, the process that starts replicas on this machine, over its Unix socket.
@@ -77,12 +126,7 @@ type Client struct {
 // NewClient returns a client for the socket in the state directory.
 func NewClient(stateDir, token string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		shortPath, release, err := shortSocketPath(stateDir)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
-		return (&net.Dialer{Timeout: readTimeout}).DialContext(ctx, "unix", shortPath)
+		return dialSocket(ctx, runtime.GOOS, stateDir)
 	}
 	return &Client{http: http.Client{Transport: &http.Transport{DialContext: dial}}, token: token}
 }

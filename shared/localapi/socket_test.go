@@ -1,0 +1,79 @@
+package localapi
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestListenAndDialWithLongPath(t *testing.T) {
+	for _, goos := range []string{runtime.GOOS, "darwin"} {
+		t.Run(goos, func(t *testing.T) {
+			name := strings.Repeat("Zoé 100%d ", 12)
+			t.Chdir(t.TempDir())
+			if err := os.Mkdir(name, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			stateDir, err := filepath.Abs(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Setenv("TMPDIR", stateDir) // too long to hold the symlink
+			listener, err := listen(goos, stateDir, 0o600)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer listener.Close()
+			info, err := os.Lstat(filepath.Join(stateDir, wire.LocalSocket))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want := fs.ModeSocket | 0o600; info.Mode() != want {
+				t.Errorf("mode = %v, want %v", info.Mode(), want)
+			}
+			for _, dir := range []string{stateDir, name} {
+				conn, err := dialSocket(t.Context(), goos, dir)
+				if err != nil {
+					t.Fatal(err)
+				}
+				conn.Close()
+			}
+		})
+	}
+}
+
+func TestMacOSUsesPrivateSymlinkAbove103Bytes(t *testing.T) {
+	t.Parallel()
+	stateDir := "/" + strings.Repeat("a", 103-len("//"+wire.LocalSocket))
+	path, release, err := shortSocketPath("darwin", stateDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	release()
+	if want := filepath.Join(stateDir, wire.LocalSocket); path != want {
+		t.Errorf("path = %q, want %q", path, want)
+	}
+
+	path, release, err = shortSocketPath("darwin", stateDir+"a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tempDir := filepath.Dir(filepath.Dir(path))
+	info, err := os.Lstat(tempDir)
+	release()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(path) > 103 || info.Mode().Perm() != 0o700 {
+		t.Errorf("path %q is below a directory with mode %v, want at most 103 bytes and 0700", path, info.Mode())
+	}
+	if _, err := os.Lstat(tempDir); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("%s is left after release: %v", tempDir, err)
+	}
+}
