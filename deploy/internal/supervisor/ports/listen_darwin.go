@@ -10,17 +10,17 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
-// ListListeners returns the listening sockets that this user can see, as reported by lsof. Only the output of
-// lsof is used, because process.Manager, which reaps every child of this program, may collect the exit status
-// first.
+// lsof runs every query, so that one stall suspends them all.
+var lsof = lsofRunner{program: "lsof", timeout: 3 * time.Second, retryDelay: 15 * time.Second}
+
+// ListListeners returns the listening sockets that this user can see, as reported by lsof.
 func ListListeners() ([]Socket, error) {
-	out, err := exec.Command("lsof", "-nP", "-iTCP", "-sTCP:LISTEN", "-FpuLftdn").Output()
-	if err != nil && len(out) == 0 { // lsof also fails if nothing listens
-		if _, lookErr := exec.LookPath("lsof"); lookErr != nil {
-			return nil, fmt.Errorf("listing sockets: %w", lookErr)
-		}
+	out, err := lsof.run("-iTCP", "-sTCP:LISTEN", "-FpuLftdn")
+	if err != nil {
+		return nil, fmt.Errorf("listing sockets: %w", err)
 	}
 	return parseLsof(out), nil
 }
@@ -102,9 +102,9 @@ func FindOwner(socket Socket) (pid int, name string) {
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
-// HasConnections reports whether a local TCP port has an established connection.
+// HasConnections reports whether a local TCP port has an established connection. It returns false if lsof is
+// missing or stalled.
 func HasConnections(port int) bool {
-	//nolint:errcheck // lsof fails if there is no connection
-	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output()
-	return len(out) > 0
+	out, err := lsof.run("-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp")
+	return err == nil && len(out) > 0
 }

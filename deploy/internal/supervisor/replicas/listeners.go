@@ -11,6 +11,8 @@ import (
 
 // listenerTracker finds the listening sockets of a process and its descendants.
 type listenerTracker struct {
+	listSockets func(maxAge time.Duration) ([]ports.Socket, error) // ports.ListListenersCached, except in tests
+
 	process        *process.Process
 	ownSocketIDs   map[uint64]bool           // sockets (by ports.Socket.ID) that the process or a descendant has open
 	foreignSockets map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
@@ -42,8 +44,12 @@ const maxClosedSockets = 100
 // newListenerTracker must be called before the process starts, so that it can rule out the sockets that
 // already listen. The tracker is usable even if it returns an error.
 func newListenerTracker() (*listenerTracker, error) {
-	tracker := &listenerTracker{ownSocketIDs: map[uint64]bool{}, foreignSockets: map[uint64]*foreignSocket{}}
-	sockets, err := ports.ListListenersCached(time.Millisecond)
+	tracker := &listenerTracker{
+		listSockets:    ports.ListListenersCached,
+		ownSocketIDs:   map[uint64]bool{},
+		foreignSockets: map[uint64]*foreignSocket{},
+	}
+	sockets, err := tracker.listSockets(time.Millisecond)
 	for _, s := range sockets {
 		tracker.foreignSockets[s.ID] = &foreignSocket{ownerSearchCount: maxOwnerSearches, searchedAllProcesses: true}
 	}
@@ -59,7 +65,7 @@ func newListenerTracker() (*listenerTracker, error) {
 func (l *listenerTracker) scan(
 	maxAge time.Duration, port int, searchAllProcesses bool,
 ) (own, others []ports.Socket, err error) {
-	sockets, err := ports.ListListenersCached(maxAge)
+	sockets, err := l.listSockets(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}

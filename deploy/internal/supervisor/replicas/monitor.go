@@ -188,6 +188,9 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	// processes that a system service started on behalf of this one.
 	ownSockets, otherSockets, err := m.listeners.scan(delay/2, portToWatch,
 		m.port == 0 && now.Sub(m.health.notReadySince) > problemReportDelay)
+	if err != nil && m.port != 0 { // a failed scan is no evidence that the process has moved
+		return m.host, m.port, nil
+	}
 	if err != nil { // sockets cannot be listed, so assume the expected port
 		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.portSelector.expectedPort()}}, nil
 	}

@@ -1,0 +1,64 @@
+package ports
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestLsofRunnerReturnsOutputAndIgnoresExitStatus(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		program, want string
+		wantErr       error
+	}{
+		{program: "echo", want: "-b -w -nP -iTCP\n"},
+		{program: "false"},
+		{program: "slimfaas-missing-lsof", wantErr: exec.ErrNotFound},
+	} {
+		runner := lsofRunner{program: c.program, timeout: time.Minute}
+		if out, err := runner.run("-iTCP"); string(out) != c.want || !errors.Is(err, c.wantErr) {
+			t.Errorf("%s: got %q, %v; want %q, %v", c.program, out, err, c.want, c.wantErr)
+		}
+	}
+}
+
+// The test is not parallel, because a concurrent fork could keep the script open for writing (ETXTBSY).
+func TestStalledLsofIsKilledAndNotRetriedAtOnce(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "lsof")
+	if err := os.WriteFile(script, []byte("#!/bin/sh\necho p1\nexec sleep 3600\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	runner := lsofRunner{program: script, timeout: 50 * time.Millisecond, retryDelay: time.Hour}
+	if out, err := runner.run(); len(out) > 0 || !errors.Is(err, errLsofStalled) {
+		t.Fatalf("got %q, %v; want no output and %v", out, err, errLsofStalled)
+	}
+	<-runner.lastExit
+
+	runner.program = "echo"
+	runner.timeout = time.Minute
+	if _, err := runner.run(); !errors.Is(err, errLsofStalled) {
+		t.Errorf("before the retry delay has passed: got %v, want %v", err, errLsofStalled)
+	}
+	runner.retryAt = time.Now()
+	if _, err := runner.run(); err != nil {
+		t.Errorf("after the retry delay: %v", err)
+	}
+}
+
+func TestLsofStaysSuspendedUntilStalledProcessExits(t *testing.T) {
+	t.Parallel()
+	var runner lsofRunner
+	exited := make(chan struct{})
+	runner.suspend(exited)
+	if !runner.isSuspended(time.Now()) {
+		t.Error("not suspended while the process exists")
+	}
+	close(exited)
+	if runner.isSuspended(time.Now()) {
+		t.Error("still suspended after the process has exited")
+	}
+}
