@@ -37,19 +37,30 @@ func (o *options) applyPortFlag(m *manifest.Manifest) error {
 }
 
 // functionURLs returns the addresses to print for a function that runs under name, the preferred one first.
-// entryURL is the stack's entry point, and portURLs are those of the function's own ports.
-func functionURLs(name string, spec *function.Specification, entryURL string, portURLs []string) []string {
+// entryURL is the stack's entry point, and portURLs are those of the function's own ports. goos is the
+// operating system on which the user opens them.
+func functionURLs(goos, name string, spec *function.Specification, entryURL string, portURLs []string) []string {
 	if spec.TCPOnly {
 		return portURLs
 	}
 	var urls []string
 	// host is NAME.localhost, or "" if the name is not valid in a host name.
-	if host := manifest.LocalhostName(name); host != "" && spec.DefaultVisibility != function.Private {
+	host := manifest.LocalhostName(name)
+	hasHostURL := host != "" && spec.DefaultVisibility != function.Private
+	if hasHostURL {
 		urls = append(urls, hostURL(entryURL, host))
 	}
 	// Not every client resolves *.localhost, so a function without an HTTP port also gets its path.
-	if !slices.ContainsFunc(portURLs, func(url string) bool { return strings.HasPrefix(url, "http") }) {
+	if !slices.ContainsFunc(portURLs, isHTTPURL) {
 		urls = append(urls, entryURL+"/function/"+name+"/")
 	}
-	return append(urls, portURLs...)
+	urls = append(urls, portURLs...)
+	// Safari cannot resolve *.localhost before macOS 26, so the first numeric HTTP address moves to the front.
+	if goos == "darwin" && hasHostURL {
+		i := 1 + slices.IndexFunc(urls[1:], isHTTPURL)
+		return slices.Concat(urls[i:i+1], urls[:i], urls[i+1:])
+	}
+	return urls
 }
+
+func isHTTPURL(url string) bool { return strings.HasPrefix(url, "http") }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -147,7 +148,7 @@ func (s *session) printSummary() {
 		} else if f.Spec.ReplicasMin == 0 {
 			functionSummary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 		}
-		urls := functionURLs(name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
+		urls := functionURLs(runtime.GOOS, name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
 		if len(urls) > 0 {
 			functionSummary, urls = functionSummary+": "+urls[0], urls[1:]
 		}

@@ -1,0 +1,36 @@
+package up
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+func TestFunctionURLsPutNumericAddressFirstOnMacOS(t *testing.T) {
+	t.Parallel()
+	const (
+		entry    = "http://127.0.0.1:30021"
+		named    = "http://shop.localhost:30021"
+		path     = entry + "/function/shop/"
+		httpPort = "http://127.0.0.1:31857"
+		tcpPort  = "127.0.0.1:5432"
+	)
+	private := function.Specification{DefaultVisibility: function.Private}
+	for _, c := range []struct {
+		goos           string
+		spec           function.Specification
+		portURLs, want []string
+	}{
+		{goos: "linux", want: []string{named, path}},
+		{goos: "linux", portURLs: []string{tcpPort, httpPort}, want: []string{named, tcpPort, httpPort}},
+		{goos: "darwin", want: []string{path, named}},
+		{goos: "darwin", portURLs: []string{httpPort}, want: []string{httpPort, named}},
+		{goos: "darwin", portURLs: []string{tcpPort, httpPort}, want: []string{httpPort, named, tcpPort}},
+		{goos: "darwin", spec: private, want: []string{path}},
+	} {
+		if got := functionURLs(c.goos, "shop", &c.spec, entry, c.portURLs); !slices.Equal(got, c.want) {
+			t.Errorf("%s with ports %q: got %q, want %q", c.goos, c.portURLs, got, c.want)
+		}
+	}
+}
