@@ -2,6 +2,7 @@ package ports
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"net/netip"
@@ -102,9 +103,9 @@ func FindOwner(socket Socket) (pid int, name string) {
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
-// HasConnections reports whether a local TCP port has an established connection. It returns false if lsof is
-// missing or stalled.
+// HasConnections reports whether a local TCP port has an established connection. While lsof is stalled it
+// assumes so, because callers would otherwise stop a replica that may be serving a request.
 func HasConnections(port int) bool {
 	out, err := lsof.run("-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp")
-	return err == nil && len(out) > 0
+	return errors.Is(err, errLsofStalled) || len(out) > 0
 }
