@@ -182,7 +182,8 @@ functions:
 // sends reports to files, which fail the test when it ends, and it disables the detector's one-second delay
 // at exit.
 func (c *Cluster) Env() []string {
-	return append(os.Environ(), "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(c.State, raceReportPrefix))
+	// The path needs quotes, because spaces separate the options.
+	return append(os.Environ(), `GORACE=atexit_sleep_ms=0 log_path="`+filepath.Join(c.State, raceReportPrefix)+`"`)
 }
 
 // With returns a handle on the same stack that reports failures to t, typically a subtest.

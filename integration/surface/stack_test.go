@@ -341,7 +341,7 @@ func (s *stack) addDemoFunctionFacts() {
 // checkCLIOutput checks the --json output of commands against the declared schemas. It adds no facts.
 func (s *stack) checkCLIOutput() {
 	runner := programRunner{s.t, s.t.TempDir()}
-	secrets := filepath.Join(s.cluster.State, "secrets")
+	secrets := "$STATE/secrets" // expanded after a line is split into words, because the path contains a space
 	if nodeSecrets := filepath.Join(secrets, "queue-0"); os.Getenv("SLIMFAAS_LOCAL_TLS") == "true" {
 		secrets = nodeSecrets
 	}
@@ -350,10 +350,13 @@ func (s *stack) checkCLIOutput() {
 		"edge ls": "GET / Functions", "edge explain steady": "GET /explain/{}", "edge cluster": "GET /cluster",
 		"edge calls": "GET /async-calls", "edge dead-letters list failing": "GET /dead-letters/{}",
 		"edge jobs": "GET /jobs/status", "edge scale patient 1": "PUT /scale/{}",
-		"edge publish news /events": "POST /publish-event/{}/…", "local status --state " + s.cluster.State: "local status",
+		"edge publish news /events": "POST /publish-event/{}/…", "local status --state $STATE": "local status",
 		"queue status" + queueFlags: "queue status", "queue members" + queueFlags: "queue members",
 	} {
 		words := append(strings.Fields(line), "--json")
+		for i, word := range words {
+			words[i] = strings.Replace(word, "$STATE", s.cluster.State, 1)
+		}
 		out, stderr, status := runner.run(words[0], []string{"SLIMFAAS_URL=" + s.cluster.URL(0)}, words[1:]...)
 		var value any
 		if err := json.Unmarshal([]byte(out), &value); err != nil || status != 0 {

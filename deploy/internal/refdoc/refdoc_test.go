@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,7 +63,14 @@ func TestDescriptionsThatDisagreeWithTheCodeAreRejected(t *testing.T) {
 
 func TestSchemaAcceptsExampleManifestsAndRejectsUnknownKeys(t *testing.T) {
 	t.Parallel()
-	schema := must(jsonschema.NewCompiler().Compile(filepath.Join(repositoryRoot, "docs/reference/manifest.schema.json")))
+	// The compiler cannot load a file whose path contains %.
+	schemaJSON := must(os.ReadFile(filepath.Join(repositoryRoot, "docs/reference/manifest.schema.json")))
+	compiler := jsonschema.NewCompiler()
+	schemaDocument := must(jsonschema.UnmarshalJSON(bytes.NewReader(schemaJSON)))
+	if err := compiler.AddResource("mem:///schema", schemaDocument); err != nil {
+		t.Fatal(err)
+	}
+	schema := must(compiler.Compile("mem:///schema"))
 	validate := func(text []byte) error {
 		var document any
 		if err := yaml.Unmarshal(text, &document); err != nil {

@@ -35,8 +35,8 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 		"in the background":              "sh app.sh & exec sleep 1000",
 		"in a session of its own":        "setsid sh app.sh & wait",
 		"daemonized":                     "(setsid sh app.sh &); exec sleep 1000",
-		"with a cleared environment":     "(env -i PATH=$PATH sh app.sh &); exec sleep 1000",
-		"detached, cleared environment":  "env -i PATH=$PATH setsid sh app.sh & wait",
+		"with a cleared environment":     `(env -i PATH="$PATH" sh app.sh &); exec sleep 1000`,
+		"detached, cleared environment":  `env -i PATH="$PATH" setsid sh app.sh & wait`,
 		"behind a shell that's detached": `setsid sh -c "sh app.sh; :" & wait`,
 	} {
 		t.Run(name, func(t *testing.T) {
