@@ -39,7 +39,8 @@ func (c *Cluster) ensureBinaryDir() string {
 		preExecScript, hasScript := c.opts.Prelude[program]
 		var err error
 		if hasScript {
-			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", preExecScript, realBinary)
+			quotedBinary := "'" + strings.ReplaceAll(realBinary, "'", `'\''`) + "'"
+			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", preExecScript, quotedBinary)
 			err = os.WriteFile(wrapperPath, []byte(script), 0o700)
 		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
