@@ -22,5 +22,4 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with: {go-version-file: go.work, cache: false}
       - run: git config --global --add safe.directory "$PWD"
-      # Debian has no Traefik, and CI=true would turn the skipped test of its example into a failure.
-      - run: CI=${{ matrix.part != 'faults' && matrix.part != 'test' }} .ci/run ${{ matrix.part }}
+      - run: .ci/run ${{ matrix.part }}
