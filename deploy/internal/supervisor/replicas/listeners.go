@@ -49,7 +49,8 @@ func newListenerTracker() (*listenerTracker, error) {
 		ownSocketIDs:   map[uint64]bool{},
 		foreignSockets: map[uint64]*foreignSocket{},
 	}
-	sockets, err := tracker.listSockets(time.Millisecond)
+	// A cached list could lack a socket that was just opened, which would later pass as a forwarder of the process.
+	sockets, err := tracker.listSockets(0)
 	for _, s := range sockets {
 		tracker.foreignSockets[s.ID] = &foreignSocket{ownerSearchCount: maxOwnerSearches, searchedAllProcesses: true}
 	}

@@ -3,10 +3,12 @@ package replicas
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -66,4 +68,32 @@ func TestFunctionThatTakesItsOwnEdgePortIsStopped(t *testing.T) {
 	})
 	fixture.scale(1, 1)
 	fixture.waitFor("the remedy", hasDetail(manifest.DescribeEdgePortConflict(port)))
+}
+
+func TestSocketOpenedJustBeforeTheStartIsNoForwarder(t *testing.T) {
+	t.Parallel()
+	for range 20 {
+		if _, err := ports.ListListenersCached(0); err != nil { // as the poll of another replica does
+			t.Fatal(err)
+		}
+		other, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = other.Close() })
+		tracker, err := newListenerTracker()
+		if err != nil {
+			t.Fatal(err)
+		}
+		sockets, err := ports.ListListeners()
+		if err != nil {
+			t.Fatal(err)
+		}
+		port := other.Addr().(*net.TCPAddr).Port
+		if !slices.ContainsFunc(sockets, func(s ports.Socket) bool {
+			return s.Port == port && tracker.foreignSockets[s.ID] != nil
+		}) {
+			t.Fatalf("the tracker has not ruled out port %d", port)
+		}
+	}
 }
