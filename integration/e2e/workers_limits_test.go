@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // concurrencyGauge tracks the current and the peak number of concurrent calls.
@@ -152,8 +154,12 @@ func testWorkerPacketLoss(w harness.WorkerCluster) {
 	harness.Must(w.T, raw.Control(func(fd uintptr) {
 		dropAllFilter := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
 		//nolint:staticcheck // a filter of one instruction needs no library
-		harness.Must(w.T, syscall.AttachLsf(int(fd), dropAllFilter))
+		err = syscall.AttachLsf(int(fd), dropAllFilter)
 	}))
+	if errors.Is(err, syscall.EPERM) { // some kernels let only root filter a TCP socket
+		testkit.NeedRoot(w.T)
+	}
+	harness.Must(w.T, err)
 	if s := w.WaitForCallState(id, "Succeeded"); *s.LastStatus != 201 {
 		w.T.Errorf("the call is %+v", s)
 	}
