@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -264,6 +265,7 @@ func (c *Conn) NothingReceived() bool { return c.headerBytesLeft == c.maxHeaderB
 
 // Detach implements Exchange.
 func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
+	_ = c.SetResponseDeadline(time.Time{}, time.Time{}) // the next read reports a closed connection
 	buffered, _ = c.reader.Peek(c.reader.Buffered()) // cannot fail
 	buffered = append(bytes.Clone(buffered), c.prefetched...)
 	c.reader.Reset(nil)

@@ -81,7 +81,7 @@ type Exchange interface {
 	// Buffered returns the number of bytes received from the replica but not yet read.
 	Buffered() int
 	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
-	// header.
+	// header. The response deadline no longer applies to it.
 	Detach() (raw net.Conn, buffered []byte)
 	// Release ends the exchange after the response body has been fully read, so that its connection can be
 	// reused.
