@@ -52,6 +52,7 @@ type conn struct {
 	awaitsNetHTTPRead atomic.Bool                        // passed to net/http, which has not started reading
 	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the client disconnects; see requestContext
 	handlerCache      atomic.Value                       // see ConnCache
+	resource          atomic.Pointer[io.Closer]          // see ConnResource
 	crlfSkipper       crlfSkipper                        // skips line ends between two fast path requests
 
 	detachedConn atomic.Pointer[DetachedConn] // set once an EventLoop owns the socket, which later returns as a new conn

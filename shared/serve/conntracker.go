@@ -55,6 +55,9 @@ func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 		return // cannot happen: drainingListener accepts every connection
 	}
 	tracked.resetRequestFlags(state)
+	if state == http.StateClosed || state == http.StateHijacked {
+		tracked.closeResource()
+	}
 	if victim := ct.applyState(tracked, state); victim != nil {
 		_ = victim.Close() // the goroutine that reads the connection will report StateClosed
 	}

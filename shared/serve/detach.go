@@ -23,8 +23,9 @@ type EventLoop interface {
 }
 
 // MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
-// the event loop after the response, unless it uses TLS. Like an event loop, the server may reuse the memory of r
-// and of its response header for the next request, so the handler must keep nothing of them except strings.
+// the event loop after the response, unless it uses TLS or has a ConnResource. Like an event loop, the server may
+// reuse the memory of r and of its response header for the next request, so the handler must keep nothing of them
+// except strings.
 func MarkDetachable(r *http.Request) {
 	if c := requestConn(r); c != nil && c.onFastPath.Load() {
 		c.detachable = true
@@ -94,6 +95,9 @@ type Parked struct {
 // detach gives an idle connection to the server's EventLoop. If it returns false, the connection stays with
 // its goroutine.
 func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool {
+	if c.resource.Load() != nil {
+		return false
+	}
 	fd, err := DuplicateSocket(c.TCPConn)
 	if err != nil {
 		return false
