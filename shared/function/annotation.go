@@ -46,6 +46,7 @@ const (
 	AnnotationPreserveHost     = "SlimFaas/PreserveHost"
 	AnnotationKeepPrefix       = "SlimFaas/KeepPrefix"
 	AnnotationFixPaths         = "SlimFaas/FixPaths"
+	AnnotationForwardPrefer    = "SlimFaas/ForwardPrefer"
 	AnnotationAsyncPaths       = "SlimFaas/AsyncPaths"
 	AnnotationAsyncExcept      = "SlimFaas/AsyncExcept"
 	AnnotationMaxBodySize      = "SlimFaas/MaxBodySize"
@@ -83,7 +84,7 @@ var (
 		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey,
 		AnnotationEventsWake,
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
-		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
+		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationForwardPrefer, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
 		AnnotationAllowVolumeDeletion, AnnotationExclusiveGroup, AnnotationExclusiveMinStay, AnnotationExclusiveMaxWait,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
@@ -211,6 +212,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 			"%s has no effect together with %s: the function receives full paths and responds with full paths",
 			AnnotationFixPaths, AnnotationKeepPrefix)
 	}
+	spec.ForwardPrefer = reader.boolean(AnnotationForwardPrefer, false)
 	spec.AsyncPaths, spec.AsyncStatuses = reader.readAsyncPaths()
 	if len(spec.AsyncPaths) > 0 && !spec.hasOwnHTTPAddress() {
 		reader.diag.addWarning("%s applies only to calls by host name, and the function has none (%s) and no HTTP port",

@@ -95,6 +95,8 @@ func TestScalarAnnotations(t *testing.T) {
 		{"SessionAffinity", "header", func(s specification) any { return s.SessionAffinity }, "", "Mcp-Session-Id"},
 		{"SessionAffinity", "ip", func(s specification) any { return s.SessionAffinity }, "", "client"},
 		{"KeepPrefix", "true", func(s specification) any { return s.KeepPrefix }, true, ""},
+		{"ForwardPrefer", "true", func(s specification) any { return s.ForwardPrefer }, true, ""},
+		{"ForwardPrefer", "perhaps", func(s specification) any { return s.ForwardPrefer }, false, "true or false"},
 		{"PreserveHost", "yes", func(s specification) any { return s.PreserveHost }, true, ""},
 		{"PreserveHost", "perhaps", func(s specification) any { return s.PreserveHost }, false, "true or false"},
 		{"RequireKey", "True", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true []", ""},

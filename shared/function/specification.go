@@ -85,6 +85,9 @@ type Specification struct {
 	// FixPaths (extension) prepends /function/NAME to the absolute paths in the function's redirects and
 	// cookies.
 	FixPaths bool `json:"FixPaths,omitempty"`
+	// ForwardPrefer (extension) leaves the Prefer header of sync calls to the function. The edge then applies
+	// neither wait nor respond-async.
+	ForwardPrefer bool `json:"ForwardPrefer,omitempty"`
 	// SessionAffinity (extension) pins a caller to a replica. It is "cookie", "client" (by IP address),
 	// "header:NAME", or empty for none.
 	SessionAffinity string `json:"SessionAffinity,omitempty"`

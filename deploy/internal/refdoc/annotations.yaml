@@ -310,6 +310,13 @@ sections:
         default: "false"
         example: "true"
         description: Adds `/function/NAME` to the paths in the function's redirects and cookies. Links in response bodies are not changed.
+      - name: SlimFaas/ForwardPrefer
+        type: boolean
+        default: "false"
+        example: "true"
+        description: >-
+          Leaves the `Prefer` header of sync calls to an application that implements `respond-async` or `wait` itself. Such a
+          request then waits for a cold start like any other.
       - name: SlimFaas/SessionAffinity
         type: "`cookie`, `client` or `header:NAME`"
         example: cookie

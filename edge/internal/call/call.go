@@ -125,8 +125,17 @@ type waitPolicy struct {
 	showWaitingPage bool          // show the waiting page if the wait expires
 }
 
+// edgePreferences returns the preferences that the edge applies to a sync call. There are none if the function
+// handles the Prefer header itself.
+func edgePreferences(r *http.Request, info *httpapi.RequestInfo) httpapi.Preferences {
+	if info.Function.Spec().ForwardPrefer {
+		return httpapi.Preferences{}
+	}
+	return httpapi.ParsePreferences(r.Header["Prefer"])
+}
+
 func waitPolicyFor(r *http.Request, info *httpapi.RequestInfo, timeout time.Duration) waitPolicy {
-	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
+	prefer := edgePreferences(r, info)
 	policy := waitPolicy{
 		callTimeout: timeout, maxWait: timeout, respondAsync: prefer.RespondAsync,
 		showWaitingPage: info.Function.Spec().WaitingPage && httpapi.WantsHTMLPage(r),
@@ -258,8 +267,12 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 func (h *Handler) serveWithoutWake(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
+	isWarmingUp := info.Function.IsWarmingUp() // read first, because it may end right after it has refused the lease
 	// The nil filter excludes no replica.
 	lease, ok := info.Function.TryLeaseReplica(load.NonWaking, nil)
+	if !ok && isWarmingUp {
+		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
+	}
 	if !ok && info.Function.PausedBy() != "" {
 		// The 0 is the time spent waiting.
 		h.writeNoReplicaError(w, info, 0, replica.ErrPaused)
@@ -298,7 +311,7 @@ func newProxyCall(
 	sessionAffinity *affinity,
 ) proxy.Call {
 	failoverTimeout := timeout // bounds redials and the wait for another replica
-	if prefer := httpapi.ParsePreferences(r.Header["Prefer"]); prefer.HasWait {
+	if prefer := edgePreferences(r, info); prefer.HasWait {
 		failoverTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
@@ -360,14 +373,14 @@ const (
 	nonWakingPollInterval = 20 * time.Millisecond
 )
 
-// awaitFreeReplica polls until a replica can accept a non-waking request. It gives up once no replica's TCP
-// accept backlog is full any more, or after nonWakingWaitTimeout. It does not use the Waker, because requests
-// that wait there wake the function.
+// awaitFreeReplica polls until a replica can accept a non-waking request. It gives up once no replica is
+// warming up or has a full TCP accept backlog, or after nonWakingWaitTimeout. It does not use the Waker, because
+// requests that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
 	deadline := time.Now().Add(nonWakingWaitTimeout)
 	for time.Now().Before(deadline) && notify.Sleep(ctx, nonWakingPollInterval) {
-		stillFull := f.HasFullAcceptBacklog()
-		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok || !stillFull {
+		stillBusy := f.HasFullAcceptBacklog() || f.IsWarmingUp()
+		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok || !stillBusy {
 			return lease, ok
 		}
 	}

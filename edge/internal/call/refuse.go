@@ -62,8 +62,11 @@ func (h *Handler) writeNoReplicaError(
 			"invalid annotation and the expected value."
 	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title, p.RetryAfter = "Function fails to start", crashRetryAfter
-		p.Detail = f.Name() + " crashed or timed out on each of its recent starts. SlimFaas keeps restarting it; send " +
-			"Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
+		p.Detail = f.Name() + " crashed or timed out on each of its recent starts. SlimFaas keeps restarting it"
+		if !f.Spec().ForwardPrefer {
+			p.Detail += "; send Prefer: wait=60 to wait for the next attempt"
+		}
+		p.Detail += ". GET /explain/" + f.Name() + " shows the reason."
 		if info.Caller.IsInternal {
 			p.Detail += f.Diagnosis()
 		}
@@ -73,9 +76,11 @@ func (h *Handler) writeNoReplicaError(
 		p = proxy.DialTimeoutProblem(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
-		timeoutSource := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"
+		timeoutSource := "DefaultSync.HttpTimeout of SlimFaas/Configuration"
 		if info.Family == route.WakeFunction {
 			timeoutSource = "?wait="
+		} else if !f.Spec().ForwardPrefer {
+			timeoutSource += ", or Prefer: wait"
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
 			" (" + timeoutSource + "). GET /explain/" + f.Name() + " shows what it is waiting for."

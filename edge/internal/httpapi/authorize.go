@@ -64,7 +64,7 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *RequestInf
 	if !a.checkAPIKey(w, info, info.Function) || dataTables[requestRoute.Family] != 0 && !a.authorizeData(w, r, info) {
 		return false
 	}
-	if !a.enforceBodyLimit(w, r, info) {
+	if !checkHops(w, r, info) || !a.enforceBodyLimit(w, r, info) {
 		return false
 	}
 	if a.handlers[info.Family] == nil {

@@ -143,6 +143,7 @@ func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64)
 	case NonWaking:
 		return Call{function: f, replica: r, kind: kind}, openCalls
 	case Delivery:
+		r.openDeliveries.Add(1)
 		f.deliveries.Add(1)
 		f.deliveryBusyTime.startedCalls.Add(1)
 		f.deliveryBusyTime.beginCall(f.tracker.nowMicros())
@@ -248,12 +249,16 @@ func (f *Function) decActive() {
 
 // Replica counts the open calls on one replica. A restarted replica gets a new counter.
 type Replica struct {
-	openCalls  atomic.Int64
-	isDraining atomic.Bool
+	openCalls      atomic.Int64
+	openDeliveries atomic.Int64
+	isDraining     atomic.Bool
 }
 
 // OpenCalls returns the number of calls, streams and deliveries in progress on the replica.
 func (r *Replica) OpenCalls() int64 { return r.openCalls.Load() }
+
+// OpenDeliveries returns how many of the open calls are async attempts and event calls.
+func (r *Replica) OpenDeliveries() int64 { return r.openDeliveries.Load() }
 
 // SetDraining sets whether the replica is draining, in which case the end of its last call is reported
 // immediately.
@@ -315,6 +320,7 @@ func (c *Call) End() {
 	switch c.kind {
 	case NonWaking:
 	case Delivery:
+		r.openDeliveries.Add(-1)
 		f.deliveries.Add(-1)
 		f.deliveryBusyTime.endCall(f.tracker.nowMicros())
 	default:

@@ -37,6 +37,7 @@ func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
 		"Connection": {"keep-alive, X-Drop"}, "X-Drop": {"1"}, "Te": {"trailers"}, "Expect": {"100-continue"},
 		"Content-Length":      {"4"},
 		"Slimfaas-Element-Id": {"forged"}, "X-Slimfaas-Job": {"forged"}, "slimFAAS-odd": {"forged"},
+		"Slimfaas-Hops":   {"31"},
 		"X-Forwarded-For": {"10.0.0.1"}, "X-Forwarded-Host": {"forged"}, "X-Forwarded-Proto": {"https"},
 		"Forwarded":          {"for=x"},
 		"X-Forwarded-Prefix": {"/forged"},
@@ -52,7 +53,7 @@ func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
 		"X-Forwarded-For": "203.0.113.9", "X-Forwarded-Host": "edge.example", "X-Forwarded-Proto": "http",
 		"X-Forwarded-Prefix": "/function/f",
 		"Connection":         "", "X-Drop": "", "Te": "", "Expect": "", "Content-Length": "", "Slimfaas-Element-Id": "",
-		"X-Slimfaas-Job": "", "slimFAAS-odd": "", "Forwarded": "",
+		"X-Slimfaas-Job": "", "slimFAAS-odd": "", "Slimfaas-Hops": "", "Forwarded": "",
 	} {
 		if text := strings.Join(got[name], "|"); text != want {
 			t.Errorf("%s: %q, want %q", name, text, want)

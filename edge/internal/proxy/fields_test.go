@@ -43,6 +43,7 @@ func FuzzFields(f *testing.F) {
 		for name, values := range forwarded.Header {
 			switch {
 			case name == "Te" && strings.Join(values, "") == "trailers":
+			case name == header.HopsField && slices.Equal(values, []string{header.NextHops(received.Header)}):
 			case header.IsHopByHop(name) || header.IsReserved(name):
 				t.Errorf("%q: %s reached the function", input, name)
 			case !strings.HasPrefix(name, "X-Forwarded-") && name != "Forwarded" && name != "Content-Length" &&

@@ -254,6 +254,7 @@ func (x *exchange) contentLength() int64 {
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 	x.inboundHeaderInfo.YieldFields(yield)
+	yield(header.HopsField, header.NextHops(x.inboundHeaderInfo.Header))
 	if header.ContainsToken(x.inboundHeaderInfo.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}

@@ -92,7 +92,7 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, protectReplic
 	}
 	call, openCalls := f.load.BeginCall(&r.state.load, kind)
 	if !r.state.isUsable() ||
-		protectReplica && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitUnlessTrialTaken()) {
+		(protectReplica && (f.exceedsWarmupLimit(r.state, openCalls) || !r.state.admitUnlessTrialTaken())) {
 		call.End()
 		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
@@ -102,10 +102,6 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, protectReplic
 	}
 	return &Lease{Replica: r, Function: f, countedCall: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
 }
-
-// warmupLimit returns the maximum number of open calls on a replica that is warming up, which the first
-// replica after a cold start does until it has sent WarmupResponses responses.
-func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberParallelRequestPerPod)) }
 
 // pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best
 // replica refuses connections while another merely has a full TCP accept backlog, because waiting for the
@@ -147,7 +143,7 @@ func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Repl
 	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || skip != nil && skip(r) {
 		return best
 	}
-	if r.state.isWarmingUp.Load() && r.state.load.OpenCalls() >= f.warmupLimit() {
+	if f.exceedsWarmupLimit(r.state, r.state.load.OpenCalls()+1) {
 		return best
 	}
 	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.state.slots.hasCapacity() {
@@ -255,8 +251,8 @@ func (l *Lease) MarkResponded() {
 		state.suspicionCount.Store(0)
 		state.suspectedUntil.Store(0)
 	}
-	if state.isWarmingUp.Load() && state.warmupResponseCount.Add(1) >= WarmupResponses && state.isWarmingUp.Swap(false) {
-		l.Function.set.notifyAvailable(l.Function)
+	if state.isWarmingUp.Load() && state.warmupResponseCount.Add(1) >= warmupResponses {
+		l.Function.endWarmup(state)
 	}
 }
 

@@ -18,10 +18,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// WarmupResponses is the number of responses after which a newly woken replica is no longer limited to
-// NumberParallelRequestPerPod open calls.
-const WarmupResponses = 10
-
 // Function is this edge's state for one function and its replicas. It is built from the function's record
 // (its entry in the function table, which the scaler publishes). Reads take no lock, because each record
 // replaces the snapshot atomically.
@@ -283,7 +279,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 		} else {
 			state.inRecord = true
 		}
-		state.updateRoutingMode(r, isColdStart)
+		f.updateRoutingMode(state, r, isColdStart)
 		newSnapshot.replicas = append(newSnapshot.replicas, entry)
 	}
 	for _, r := range rec.GetReplicas() {

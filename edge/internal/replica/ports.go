@@ -134,9 +134,7 @@ func (l *Lease) UsePort(port *Port) error {
 // MarkTCPEstablished records that the replica has accepted a raw TCP connection, which from now on counts as a stream.
 // It ends the replica's warm-up, whose limit on open calls would block clients that keep their connections open.
 func (l *Lease) MarkTCPEstablished() {
-	if l.state.isWarmingUp.Load() {
-		l.state.warmupResponseCount.Store(WarmupResponses)
-	}
+	l.Function.endWarmup(l.state)
 	l.MarkResponded()
 	l.MarkStreaming()
 }

@@ -45,7 +45,7 @@ type replicaState struct {
 	passedReadinessProbe atomic.Bool  // as run by this edge
 	everUsable           atomic.Bool  // ensures that markUsable runs only once
 	wasReady             atomic.Bool  // was ready in the function table; this edge's own probe no longer counts
-	isWarmingUp          atomic.Bool  // first replica after a cold start; see Function.warmupLimit
+	isWarmingUp          atomic.Bool  // first replica after a cold start; see warmupDuration
 	warmupResponseCount  atomic.Int32 // counted while isWarmingUp
 	openProbes           atomic.Int32 // probes by this edge that are in progress
 	usableSince          atomic.Int64
@@ -73,7 +73,7 @@ func (s *replicaState) isRefusalConfirmed() bool {
 
 // updateRoutingMode sets whether the replica may receive calls, from its newest state. isColdStart indicates
 // that the function had no usable replica before.
-func (s *replicaState) updateRoutingMode(r *wire.Replica, isColdStart bool) {
+func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdStart bool) {
 	routingMode := routingDisabled
 	switch r.GetState() {
 	case wire.ReplicaState_REPLICA_STATE_READY:
@@ -86,17 +86,17 @@ func (s *replicaState) updateRoutingMode(r *wire.Replica, isColdStart bool) {
 	}
 	s.load.SetDraining(r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING)
 	if routingMode == routingEnabled && !s.everUsable.Swap(true) {
-		s.markUsable(isColdStart)
+		f.markUsable(s, isColdStart)
 	}
 	s.routingMode.Store(routingMode)
 }
 
 // markUsable limits the traffic of a replica that has just become usable. The function's first replica warms
 // up, with a cap on its open calls. Later ones get a slow start, in which their share of calls grows.
-func (s *replicaState) markUsable(isFirstReplica bool) {
+func (f *Function) markUsable(s *replicaState, isFirstReplica bool) {
 	s.usableSince.Store(time.Now().UnixNano())
 	if isFirstReplica {
-		s.isWarmingUp.Store(true)
+		f.beginWarmup(s)
 	} else {
 		s.slowStartSince.Store(time.Now().UnixNano())
 	}
@@ -156,7 +156,7 @@ func (r *Replica) EndProbe(f *Function, passed bool) {
 		return
 	}
 	if !r.state.everUsable.Swap(true) {
-		r.state.markUsable(!slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
+		f.markUsable(r.state, !slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
 	}
 	if !r.state.passedReadinessProbe.Swap(true) {
 		f.set.notifyAvailable(f)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -192,6 +193,10 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 
 func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testWarmupLimitEndsAfterTenResponses) // the clock stands still, so only responses end the warm-up
+}
+
+func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	s, f := newSet(t, newRecord(1, 1))
 	spec := defaultSpec()
 	spec.NumberParallelRequestPerPod = 2

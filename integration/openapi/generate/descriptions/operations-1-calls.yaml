@@ -19,7 +19,7 @@ sections:
         headers: [Preference-Applied, SlimFaas-Element-Id]
       default: {text: "The function's response, with whatever status it chose.", media: ["*/*"]}
     problems: [body-too-large, caller-limit, bad-gateway, no-replica, full 503, paused, asleep, broken-function,
-      unreachable, timeout]
+      unreachable, timeout, loop]
     example: |
       curl http://127.0.0.1:30021/function/shop/hello/you
   - route: POST,GET /wake-function/{function}

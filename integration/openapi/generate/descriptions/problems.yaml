@@ -102,6 +102,12 @@ problems:
       The request has `since` or `timestamps`, but the log has no times. Either a component runs an older release, or
       only the stored end of a finished job run is left.
     action: Leave out these parameters, or upgrade the component that `detail` names.
+  loop:
+    statuses: [508]
+    meaning: >-
+      A sync request has passed SlimFaas 32 times, as counted in its `SlimFaas-Hops` header. Usually a function proxies
+      it back to SlimFaas with the `Host` unchanged, so that it returns to the same function.
+    action: "Make that proxy send the `Host` of its target, for example with `changeOrigin: true` in Vite or webpack."
   message-expired:
     statuses: [410]
     meaning: >-

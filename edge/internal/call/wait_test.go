@@ -1,0 +1,87 @@
+package call_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// startSleepingApp starts an edge whose function "app" is asleep. Once woken, it responds with the Prefer header.
+func startSleepingApp(t *testing.T, useFastPath bool, spec *function.Specification) (e *edgetest.Edge, wake func()) {
+	t.Helper()
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, r.Header.Get("Prefer"))
+	}))
+	t.Cleanup(app.Close)
+	e = edgetest.Start(t, edgetest.Config{FastPath: useFastPath}, app.Listener.Addr().String())
+	e.Functions.Apply(&wire.FunctionRecord{Name: "app", Version: &wire.Version{Epoch: 1, Seq: 2}}, spec)
+	return e, func() {
+		e.Functions.Apply(&wire.FunctionRecord{
+			Name: "app", Version: &wire.Version{Epoch: 1, Seq: 3}, Wanted: 1, Replicas: e.Record.GetReplicas(),
+		}, spec)
+	}
+}
+
+// getApp calls the function "app", and returns the status and the body, or the error.
+func getApp(e *edgetest.Edge, header http.Header) string {
+	request, _ := http.NewRequest(http.MethodGet, "http://"+e.Addr+"/function/app/", nil)
+	request.Header = header
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err.Error()
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return fmt.Sprint(response.StatusCode, " ", string(body))
+}
+
+func TestForwardPreferLeavesHeaderToSleepingFunction(t *testing.T) {
+	t.Parallel()
+	for _, prefer := range []string{"respond-async", "wait=0", "respond-async, wait=0"} {
+		for _, useFastPath := range []bool{false, true} {
+			t.Run(fmt.Sprint(prefer, ", fast path ", useFastPath), func(t *testing.T) {
+				t.Parallel()
+				e, wake := startSleepingApp(t, useFastPath, &function.Specification{ForwardPrefer: true})
+				e.Calls.EnqueueAsync = func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+					w.WriteHeader(http.StatusAccepted)
+				}
+				result := make(chan string, 1)
+				go func() { result <- getApp(e, http.Header{"Prefer": {prefer}}) }()
+				f, _ := e.Functions.Get("app")
+				testkit.Eventually(t, time.Minute, "the request waits or has ended", func() bool {
+					return f.Load().Pending() == 1 || len(result) == 1
+				})
+				wake()
+				if got := <-result; got != "200 "+prefer {
+					t.Error(got)
+				}
+			})
+		}
+	}
+}
+
+func TestNonWakingRequestWaitsForEndOfWarmup(t *testing.T) {
+	t.Parallel()
+	e, wake := startSleepingApp(t, false, &function.Specification{NoWakePaths: []string{""}})
+	wake()
+	f, _ := e.Functions.Get("app")
+	lease, ok := f.TryLeaseReplica(load.Sync, nil) // reaches the warm-up limit of one call
+	if !ok {
+		t.Fatal("no replica")
+	}
+	defer lease.End()
+	if got := getApp(e, http.Header{}); got != "200 " {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,64 @@
+package replica_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+)
+
+// leaseAll leases replicas for sync calls until one is refused, at most 50 times, and returns how many it got.
+func leaseAll(f *replica.Function) (count int) {
+	for ; count < 50; count++ {
+		if _, ok := f.TryLeaseReplica(load.Sync, nil); !ok {
+			break
+		}
+	}
+	return count
+}
+
+func TestWarmupLimitEndsAfterTwoSeconds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, f := newSet(t, newRecord(1, 1))
+		var notified atomic.Bool
+		s.OnAvailable = func(*replica.Function) { notified.Store(true) }
+		s.Apply(newRecord(1, 2, newReplica(1, ready)), defaultSpec())
+		notified.Store(false)
+		time.Sleep(2*time.Second - time.Millisecond)
+		if got := leaseAll(f); got != 10 || !f.IsWarmingUp() {
+			t.Fatalf("%d calls during the warm-up, want 10", got)
+		}
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
+		if !notified.Load() {
+			t.Error("pending requests were not told that the warm-up has ended")
+		}
+		if got := leaseAll(f); got != 50 || f.IsWarmingUp() {
+			t.Errorf("limited to %d more calls after the warm-up", got)
+		}
+	})
+}
+
+func TestAsyncCallsDoNotCountTowardsWarmupLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, f := newSet(t, newRecord(1, 1))
+		s.Apply(newRecord(1, 2, newReplica(1, ready)), defaultSpec())
+		for i := range 15 {
+			delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery)
+			if !ok {
+				t.Fatal("the warm-up limit was applied to a delivery")
+			}
+			if i < 3 {
+				delivery.End()
+			}
+		}
+		if got := leaseAll(f); got != 10 {
+			t.Errorf("%d sync calls beside 12 async calls, want 10", got)
+		}
+	})
+}
