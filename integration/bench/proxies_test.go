@@ -67,9 +67,22 @@ func runNginx(t *testing.T, workers int, directives string) int {
 	return proxies.Start(t, proxies.Find("nginx"), "-c", conf, "-p", dir)
 }
 
-const nginxProxyConf = `  upstream backend { server %s; keepalive 256; keepalive_requests 100000000; }
+const nginxProxyConf = `  upstream backend { server %[1]s; keepalive 256; keepalive_requests 100000000; }
+  upstream grpc_backend { server %[1]s; keepalive 256; keepalive_requests 100000000; }
   server {
-    listen %s backlog=4096 %s;
+    listen %[2]s backlog=4096 %[3]s;
+    location = /socket {
+      proxy_pass http://backend;
+      proxy_http_version 1.1;
+      proxy_set_header Connection upgrade;
+      proxy_set_header Upgrade $http_upgrade;
+    }
+    location = /bench.Echo/Call {
+      grpc_pass grpc://grpc_backend;
+      grpc_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+      grpc_set_header X-Forwarded-Proto $scheme;
+      grpc_set_header X-Forwarded-Host $host;
+    }
     location / {
       proxy_pass http://backend;
       proxy_http_version 1.1;
@@ -123,7 +136,10 @@ listen bench
   http-request set-header X-Forwarded-Proto %s
   http-request set-header X-Forwarded-Host %%[req.hdr(host)]
   use_backend streams if { path /events }
+  use_backend grpc if { path /bench.Echo/Call }
   server backend %[4]s
+backend grpc
+  server backend %[4]s proto h2
 backend streams
   option http-no-delay # otherwise each event waits 200 ms for more data
   server backend %[4]s
@@ -156,7 +172,8 @@ const caddyConf = `{
 %s://%s {
   bind 127.0.0.1
   %s
-  reverse_proxy %s {
+  reverse_proxy /bench.Echo/Call h2c://%[4]s
+  reverse_proxy %[4]s {
     transport http {
       keepalive_idle_conns_per_host 256
     }

@@ -40,7 +40,7 @@ func TestMain(median *testing.M) {
 		os.Exit(1)
 	}
 	programDir = dir
-	build := exec.Command("go", "build", "-o", dir+"/", "./peer", "./reader", "./backend", "./proxy")
+	build := exec.Command("go", "build", "-o", dir+"/", "./peer", "./reader", "./backend", "./proxy", "./echo")
 	build.Stderr = os.Stderr
 	exitCode := 1
 	if err := build.Run(); err != nil {

@@ -41,8 +41,8 @@ var trafficRows = []trafficRow{
 	{"h2", "TLS, HTTP/2", "small", 64, "", true, runH2load, ratiosByPeer{nginx: 0.4, caddy: 1.3}},
 }
 
-// trafficProxies are the contenders of TestBenchEdgeTraffic and TestBenchEdgeEventStreams, in the order of their
-// columns.
+// trafficProxies are the contenders of TestBenchEdgeTraffic, TestBenchEdgeMessages and TestBenchEdgeEventStreams, in
+// the order of their columns.
 var trafficProxies = []trafficProxy{
 	{slimFaasContender, "SlimFaas", func(t *testing.T, backend string, cert *certificate) *proxyTarget {
 		return startEdgeWithTLS(t, "", backend, 1, cert)
@@ -126,7 +126,14 @@ func TestBenchEdgeTraffic(t *testing.T) {
 			t.Skipf("%s is not installed (apt-get install wrk nghttp2-client nginx-light)", program)
 		}
 	}
-	rows := slices.DeleteFunc(slices.Clone(trafficRows), func(r trafficRow) bool { return !isSelected(*onlyCase, r.name) })
+	compareProxies(t, trafficRows, startNginxFunction)
+}
+
+// compareProxies measures and reports the rows that -row selects. startFunction starts the function behind the
+// proxies, and returns its address.
+func compareProxies(t *testing.T, allRows []trafficRow, startFunction func(*testing.T) string) {
+	t.Helper()
+	rows := slices.DeleteFunc(slices.Clone(allRows), func(r trafficRow) bool { return !isSelected(*onlyCase, r.name) })
 	if len(rows) == 0 {
 		t.Skip("-row selects none of its rows")
 	}
@@ -134,7 +141,7 @@ func TestBenchEdgeTraffic(t *testing.T) {
 	for _, row := range rows {
 		results[row.name] = samplesByProxy{}
 	}
-	backend := startNginxFunction(t)
+	backend := startFunction(t)
 	for round := range *rounds {
 		for _, cert := range []*certificate{nil, newCertificate(t)} {
 			group := slices.DeleteFunc(slices.Clone(rows), func(r trafficRow) bool { return r.useTLS != (cert != nil) })
