@@ -257,6 +257,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 			c.isHTTP2.Store(true)
 		}
 	}
+	removeImpliedCacheControl(r.Header)
 	if s.listener.draining.Load() {
 		if c := requestConn(r); c != nil && c.closed.Load() {
 			panic(http.ErrAbortHandler)

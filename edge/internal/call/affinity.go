@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -38,23 +39,26 @@ func replicaToken(f *replica.Function, r *replica.Replica) string {
 	return hex.EncodeToString(hasher.Sum(nil))
 }
 
-// affinity implements SlimFaas/SessionAffinity for one call. A nil affinity means that any replica will do.
+// affinity implements SlimFaas/SessionAffinity for one call, and keeps a caller with an NTLM or Negotiate login on
+// its replica. A nil affinity means that any replica will do.
 type affinity struct {
-	mode         string // "cookie", "header", or "client" for affinity by IP address
+	boundReplica string // see proxy.BoundReplica; takes precedence over the session's replica
+	mode         string // "cookie", "header", "client" for affinity by IP address, or empty
 	headerName   string // the header that carries the session ID, in mode "header"
 	cookieName   string // in mode "cookie"
 	replicaToken string // as sent by the caller; may be empty
 }
 
-// parseAffinity reads the caller's token, and returns nil if the function has no session affinity. It strips
+// parseAffinity reads the caller's token, and returns nil if any replica will do. It strips
 // a token from the header value, because the token is not meant for the application.
 func parseAffinity(r *http.Request, info *httpapi.RequestInfo) *affinity {
 	spec := info.Function.Spec()
-	if spec.SessionAffinity == "" {
+	boundReplica := proxy.BoundReplica(r, info.Function, info.Caller.ViaTrustedProxy)
+	if spec.SessionAffinity == "" && boundReplica == "" {
 		return nil
 	}
 	kind, header, _ := strings.Cut(spec.SessionAffinity, ":")
-	a := &affinity{mode: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
+	a := &affinity{boundReplica: boundReplica, mode: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
 	switch kind {
 	case "cookie":
 		a.cookieName = affinityCookieName(r, info)
@@ -82,6 +86,9 @@ func affinityCookieName(r *http.Request, info *httpapi.RequestInfo) string {
 
 // pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
 func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
+	if r := usableReplicaByKey(info.Function, a.boundReplica); r != nil {
+		return r
+	}
 	var bestReplica *replica.Replica
 	var bestRank string
 	for _, r := range info.Function.Replicas() {
@@ -104,6 +111,30 @@ func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
 		}
 	}
 	return bestReplica
+}
+
+// usableReplicaByKey returns the replica with the given incarnation key, or nil if it is not usable or key is empty.
+func usableReplicaByKey(f *replica.Function, key string) *replica.Replica {
+	if key == "" {
+		return nil
+	}
+	for _, r := range f.Replicas() {
+		if r.IncarnationKey() == key && r.Usable() {
+			return r
+		}
+	}
+	return nil
+}
+
+// tryLeaseWithoutWake leases a replica for a non-waking request. It prefers the one on which the caller has a login.
+func tryLeaseWithoutWake(r *http.Request, info *httpapi.RequestInfo) (*replica.Lease, bool) {
+	f := info.Function
+	if bound := usableReplicaByKey(f, proxy.BoundReplica(r, f, info.Caller.ViaTrustedProxy)); bound != nil {
+		if lease, ok := f.TryLeaseNamedReplica(bound.Name, load.NonWaking); ok {
+			return lease, true
+		}
+	}
+	return f.TryLeaseReplica(load.NonWaking, nil) // the nil filter excludes no replica
 }
 
 // leasePollInterval is the interval between attempts to lease a replica that is at its concurrency limit.
@@ -137,7 +168,7 @@ func (a *affinity) leaseReplica(
 // responseHook returns a function that adds the token of the responding replica to the response header, or
 // nil if no token is needed.
 func (a *affinity) responseHook(r *http.Request, info *httpapi.RequestInfo) func(*replica.Replica, http.Header) {
-	if a == nil || a.mode == "client" {
+	if a == nil || a.mode == "" || a.mode == "client" {
 		return nil
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a

@@ -268,8 +268,7 @@ func (h *Handler) serveWithoutWake(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
 	isWarmingUp := info.Function.IsWarmingUp() // read first, because it may end right after it has refused the lease
-	// The nil filter excludes no replica.
-	lease, ok := info.Function.TryLeaseReplica(load.NonWaking, nil)
+	lease, ok := tryLeaseWithoutWake(r, info)
 	if !ok && isWarmingUp {
 		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
 	}

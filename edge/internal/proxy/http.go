@@ -42,7 +42,7 @@ func (f *Forwarder) attemptRequest(
 	var resp *http.Response
 	defer func() {
 		if stopWatch() && reusable {
-			conn.Release(resp)
+			x.releaseConn(conn, resp)
 		} else {
 			_ = conn.Close()
 		}
@@ -53,12 +53,19 @@ func (f *Forwarder) attemptRequest(
 		defer finishUpload()
 	}
 	// resp.Body is deliberately not closed, because Close would read it to its end.
-	resp, err = conn.ReadResponse(func(informational *http.Response) { relayInformational(w, r, informational) })
+	resp, err = conn.ReadResponse(func(informational *http.Response) {
+		if informational.StatusCode == http.StatusProcessing { // the function asks for more time
+			x.restartHeaderTimeout()
+			x.setHeaderDeadline(conn)
+		}
+		relayInformational(w, r, informational)
+	})
 	if err != nil && x.reusePolicy != upstream.ReuseIfReliable &&
 		upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
 	}
 	if err == nil {
+		x.awaitUploadAfterChallenge(resp)
 		err = x.processResponseHeader(resp.Header)
 	}
 	if err != nil {
@@ -77,6 +84,7 @@ func (f *Forwarder) attemptRequest(
 		runTunnel(ctx, w, resp, conn, x.idleMonitor)
 		return false
 	}
+	relayRequiredUpgrade(w, r, resp)
 	if err := f.relayResponse(w, resp, conn.Buffered); err != nil {
 		x.abortResponse(err)
 	}
@@ -144,7 +152,7 @@ func (f *Forwarder) sendHeader(
 		return conn, x.watchConn(ctx, r, conn), nil
 	}
 	for staleConnCount := 0; ; {
-		conn, err = f.connect(ctx, x)
+		conn, err = f.connectOrTakeBound(ctx, x)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -173,12 +181,17 @@ func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream
 	} else {
 		stopWatch = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	}
+	x.setHeaderDeadline(conn)
+	return stopWatch
+}
+
+// setHeaderDeadline makes reads from conn fail once HeaderTimeout has passed since x.Start.
+func (x *exchange) setHeaderDeadline(conn upstream.Exchange) {
 	var deadline time.Time // with a streamed body, startHeaderTimer enforces the timeout
 	if x.body == nil {
 		deadline = x.Start.Add(x.HeaderTimeout)
 	}
 	_ = conn.SetResponseDeadline(x.Start, deadline) // the next write or read reports a closed connection
-	return stopWatch
 }
 
 // requestHeader returns the request as it is sent to the replica. yieldFields is x.yieldHeaderFields, passed
@@ -187,6 +200,7 @@ func (x *exchange) requestHeader(yieldFields func(yield func(name, value string)
 	return upstream.RequestHeader{
 		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), YieldFields: yieldFields,
 		ContentLength: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
+		DeclaresLength: x.inbound.Header["Content-Length"] != nil,
 	}
 }
 

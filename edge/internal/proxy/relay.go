@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -50,6 +51,9 @@ func writeHeaderAndBufferedBody(w http.ResponseWriter, resp *http.Response) (bod
 		}
 		outHeader[name] = values
 	}
+	if resp.StatusCode == http.StatusNotModified {
+		keepRepresentationFields(outHeader)
+	}
 	if _, hasType := outHeader["Content-Type"]; !hasType {
 		outHeader["Content-Type"] = nil // prevents content sniffing by net/http
 	}
@@ -66,6 +70,30 @@ func writeHeaderAndBufferedBody(w http.ResponseWriter, resp *http.Response) (bod
 	}
 	_, err = w.Write(body)
 	return true, err
+}
+
+// keepRepresentationFields keeps the HTTP/1 servers from removing Content-Type and Content-Length from a 304
+// response. They look only for the canonical names.
+func keepRepresentationFields(outHeader http.Header) {
+	for _, name := range []string{"Content-Type", "Content-Length"} {
+		if values, ok := outHeader[name]; ok {
+			outHeader[strings.ToLower(name)] = values
+			delete(outHeader, name)
+		}
+	}
+}
+
+// relayRequiredUpgrade passes on the Upgrade field of a 426 response, which names the protocols that the caller must
+// offer (RFC 9110 §15.5.22). HTTP/2 forbids the field.
+func relayRequiredUpgrade(w http.ResponseWriter, r *http.Request, resp *http.Response) {
+	if resp.StatusCode != http.StatusUpgradeRequired || r.ProtoMajor != 1 || resp.Header["Upgrade"] == nil {
+		return
+	}
+	outHeader := w.Header()
+	outHeader["Upgrade"] = resp.Header["Upgrade"]
+	if r.ProtoMinor > 0 && outHeader["Connection"] == nil {
+		outHeader["Connection"] = []string{"Upgrade"}
+	}
 }
 
 func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, bufferedBytes func() int) error {

@@ -158,6 +158,7 @@ func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize in
 	if resp == nil {
 		return headerSize, false
 	}
+	upstream.ScanHeader(received).Restore(resp.Header)
 	s.Response = ResponseInfo{Status: resp.StatusCode, CanReuseReplicaConn: !resp.Close}
 	s.remainingBytes, s.chunks, last.received = resp.ContentLength, upstream.ChunkDecoder{}, last.received[:0]
 	clear(last.edgeHeader)

@@ -41,7 +41,9 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 				return nil, fmt.Errorf("header %.100q contains characters that HTTP does not allow", name)
 			}
-			name = http.CanonicalHeaderKey(name)
+			if !header.KeepsSpelling(name) {
+				name = http.CanonicalHeaderKey(name)
+			}
 			if !header.IsHopByHop(name) && !header.IsReserved(name) {
 				r.Header[name] = append(r.Header[name], value)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -101,7 +102,8 @@ func (l *loop) readRequest(c *callerConn) {
 		return // the body is still to come
 	}
 	x.request = nil
-	if r != nil && requestBytes == len(x.rawRequest) {
+	// A login must not reach the loop's connections to replicas, which all callers share.
+	if r != nil && requestBytes == len(x.rawRequest) && !header.HasConnectionLogin(r.Header) {
 		r.RemoteAddr = c.RemoteAddr
 		x.request = l.API.AdmitSyncCall(x.codec.ResetResponseWriter(), r, &x.admission)
 	}

@@ -10,7 +10,7 @@ import (
 	"strconv"
 )
 
-// Limits on the framing of a chunked body, in bytes. They equal those of net/http behind a Conn.
+// Limits on the framing of a chunked body, in bytes. They equal those of net/http with a Conn's read buffer.
 const (
 	maxChunkLineBytes = 4095 + len("\r\n")
 	maxTrailerBytes   = readBufferSize
@@ -32,7 +32,8 @@ const (
 )
 
 // ChunkDecoder decodes a chunked body that arrives in arbitrary pieces, without doing I/O. It accepts the same
-// bodies as net/http, and likewise discards chunk extensions. The zero value is ready for use.
+// bodies as net/http, and also blanks before a chunk extension (RFC 9112 §7.1.1). It discards extensions. The zero
+// value is ready for use.
 type ChunkDecoder struct {
 	// Trailer holds the trailer fields once the body has ended.
 	Trailer http.Header
@@ -114,7 +115,8 @@ func (d *ChunkDecoder) maxFramingBytes() int {
 func (d *ChunkDecoder) parseSizeLine(line []byte) error {
 	const maxDigits, freeOverheadPerChunk = 16, 16
 	text, hasCRLF := bytes.CutSuffix(line, []byte("\r\n"))
-	digits, _, _ := bytes.Cut(bytes.TrimRight(text, " \t"), []byte(";"))
+	digits, _, _ := bytes.Cut(text, []byte(";"))
+	digits = bytes.TrimRight(digits, " \t")
 	if !hasCRLF || bytes.IndexByte(text, '\r') >= 0 || len(digits) > maxDigits {
 		return errMalformedChunk
 	}

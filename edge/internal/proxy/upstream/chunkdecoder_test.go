@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +20,7 @@ func FuzzChunkDecoder(f *testing.F) {
 	trailer := func(size int) string { return "0\r\nA: " + strings.Repeat("t", size-len("A: \r\n\r\n")) + "\r\n\r\n" }
 	for _, body := range []string{
 		end, end + "x", "1\r\na\r\n00A \t\r\n0123456789\r\n" + end, "1;a=\"b\"\r\na\r\n0;c\r\nA: 1\r\na: 2\r\n 3\r\n\r\n",
-		"1 ;a\r\na\r\n" + end, "1\na\r\n" + end, "1\r\r\na\r\n" + end, "1\r\na\n" + end, "1\r\nab\r\n" + end, "\r\n" + end,
+		"1 1;a\r\na\r\n" + end, "1\na\r\n" + end, "1\r\r\na\r\n" + end, "1\r\na\n" + end, "1\r\nab\r\n" + end, "\r\n" + end,
 		"0x1\r\na\r\n" + end, "0_1\r\na\r\n" + end, "+1\r\na\r\n" + end, "00000000000000001\r\na\r\n" + end,
 		"8000000000000000\r\na", "0\r\n\n", "0\r\n\n\r\n\r\n", "0\r\nA: 1\n\nB\r\n\r\n", "0\r\nA\r\n\r\n", "0\r\nA: 1\n\r\n",
 		extension(4095) + end, extension(4096) + end, trailer(readBufferSize), trailer(readBufferSize + 1),
@@ -29,7 +30,11 @@ func FuzzChunkDecoder(f *testing.F) {
 			f.Add([]byte(body), pieceSize)
 		}
 	}
+	blanksBeforeExtension := regexp.MustCompile(`[[:xdigit:]][ \t]+;`)
 	f.Fuzz(func(t *testing.T, body []byte, pieceSize uint16) {
+		if blanksBeforeExtension.Match(body) {
+			t.Skip("net/http rejects this, against RFC 9112")
+		}
 		const header = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 		reader := bufio.NewReaderSize(io.MultiReader(strings.NewReader(header), bytes.NewReader(body)), readBufferSize)
 		resp, err := http.ReadResponse(reader, nil)

@@ -1,12 +1,14 @@
 package upstream
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -46,22 +48,32 @@ func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 type Encoder struct {
 	buf         []byte                   // the request that is being encoded
 	appendField func(name, value string) // appends to buf; allocated once
+	hasLogin    bool                     // see Conn.HasLogin
 }
 
 // Append appends the encoded header and h.Body to b.
 func (e *Encoder) Append(b []byte, h RequestHeader) []byte { return e.appendRequest(b, h, false) }
 
-// appendRequest implements Append. If singleUse is set, it adds "Connection: close".
+// appendRequest implements Append. If singleUse is set, it adds "Connection: close", unless that would abort the
+// handshake of a login.
 func (e *Encoder) appendRequest(b []byte, h RequestHeader, singleUse bool) []byte {
 	if e.appendField == nil {
-		e.appendField = func(name, value string) { e.buf = http1.AppendField(e.buf, name, value) }
+		e.appendField = func(name, value string) {
+			e.buf = http1.AppendField(e.buf, name, value)
+			if len(name) == len("Authorization") && strings.EqualFold(name, "Authorization") {
+				e.hasLogin = e.hasLogin || header.IsConnectionLogin(value)
+			}
+		}
 	}
 	e.buf = appendRequestStart(b, h)
-	if singleUse {
-		e.buf = append(e.buf, "Connection: close\r\n"...)
-	}
 	if h.YieldFields != nil {
 		h.YieldFields(e.appendField)
+	}
+	if _, ok := h.Trailer["Authorization"]; ok { // its value is not known yet
+		e.hasLogin = true
+	}
+	if singleUse && !e.hasLogin {
+		e.buf = append(e.buf, "Connection: close\r\n"...)
 	}
 	b, e.buf = append(append(e.buf, "\r\n"...), h.Body...), nil
 	return b
@@ -84,7 +96,8 @@ func appendRequestStart(b []byte, h RequestHeader) []byte {
 		for name := range h.Trailer {
 			b = http1.AppendField(b, "Trailer", name)
 		}
-	case h.ContentLength > 0 || h.Method == http.MethodPost || h.Method == http.MethodPut || h.Method == http.MethodPatch:
+	case h.ContentLength > 0, h.DeclaresLength,
+		h.Method == http.MethodPost, h.Method == http.MethodPut, h.Method == http.MethodPatch:
 		b = append(b, "Content-Length: "...)
 		b = strconv.AppendInt(b, h.ContentLength, 10)
 		b = append(b, "\r\n"...)
@@ -196,7 +209,7 @@ var headRequest = &http.Request{Method: http.MethodHead}
 // ReadResponse implements Exchange.
 func (c *Conn) ReadResponse(on1xx func(*http.Response)) (*http.Response, error) {
 	resp, err := c.readFinalResponse(on1xx)
-	if err != nil && c.wasReused && ClosedBeforeResponse(c, err) {
+	if err != nil && c.wasReused && !c.HasLogin() && ClosedBeforeResponse(c, err) {
 		c.pool.markUnreliable(c.address)
 	}
 	return resp, err
@@ -218,13 +231,13 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		}
 		buffered, _ := c.reader.Peek(c.reader.Buffered()) // cannot fail for buffered bytes
 		if resp, size := c.parser.Read(buffered); resp != nil {
+			ScanHeader(buffered).Restore(resp.Header)
 			_, _ = c.reader.Discard(size) // cannot fail either
 			return resp, nil
 		}
 	}
 	for {
-		dedupeChunkedField(c.reader)
-		resp, err := http.ReadResponse(c.reader, request)
+		resp, err := c.readWithNetHTTP(request)
 		switch {
 		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			// The parse error may only be a symptom of the failed read.
@@ -250,6 +263,33 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	}
 }
 
+// readWithNetHTTP reads the next response header with http.ReadResponse, and undoes what that changes.
+func (c *Conn) readWithNetHTTP(request *http.Request) (*http.Response, error) {
+	if isBufferFull := dedupeChunkedField(c.reader); isBufferFull && c.reader.Size() < c.maxHeaderBytes {
+		c.growReader()
+		dedupeChunkedField(c.reader)
+	}
+	buffered, _ := c.reader.Peek(c.reader.Buffered()) // cannot fail
+	details := ScanHeader(buffered)
+	resp, err := http.ReadResponse(c.reader, request)
+	if err != nil {
+		return nil, err
+	}
+	details.Restore(resp.Header)
+	if len(resp.TransferEncoding) > 0 && resp.Body != http.NoBody {
+		resp.Body = &chunkedBody{reader: c.reader, response: resp}
+	}
+	return resp, nil
+}
+
+// growReader replaces the reader with one that has room for the largest header, and moves the unread bytes there.
+func (c *Conn) growReader() {
+	buffered, _ := c.reader.Peek(c.reader.Buffered()) // cannot fail
+	c.prefetched = slices.Concat(buffered, c.prefetched)
+	c.headerBytesLeft += len(buffered)
+	c.reader = bufio.NewReaderSize((*headerLimitReader)(c), c.maxHeaderBytes)
+}
+
 // wasOffered reports whether every protocol that the response selected was offered by the request.
 func wasOffered(offered, selected string) bool {
 	for protocol := range strings.SplitSeq(selected, ",") {
@@ -266,10 +306,12 @@ func (c *Conn) NothingReceived() bool { return c.headerBytesLeft == c.maxHeaderB
 // Detach implements Exchange.
 func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
 	_ = c.SetResponseDeadline(time.Time{}, time.Time{}) // the next read reports a closed connection
-	buffered, _ = c.reader.Peek(c.reader.Buffered()) // cannot fail
+	buffered, _ = c.reader.Peek(c.reader.Buffered())    // cannot fail
 	buffered = append(bytes.Clone(buffered), c.prefetched...)
-	c.reader.Reset(nil)
-	detachedReaders.Put(c.reader)
+	if c.reader.Size() == readBufferSize {
+		c.reader.Reset(nil)
+		detachedReaders.Put(c.reader)
+	}
 	c.rawSocket, c.parser = nil, http1.ResponseParser{}
 	c.reader = nil // keeping the buffer would double the memory of an idle tunnel
 	return c.Conn, buffered

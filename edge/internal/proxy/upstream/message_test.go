@@ -180,7 +180,7 @@ func TestReadResponse(t *testing.T) {
 		if err != nil || string(body) != c.body {
 			t.Errorf("%s: body %q, %v", name, body, err)
 		}
-		if got := conn.isReusable(resp); got != c.wantReusable {
+		if got := conn.IsReusable(resp); got != c.wantReusable {
 			t.Errorf("%s: reusable is %v", name, got)
 		}
 	}
@@ -240,7 +240,7 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(resp.Body)
-		if err != nil || !c.isReusable(resp) {
+		if err != nil || !c.IsReusable(resp) {
 			t.Fatal(err)
 		}
 		return string(body)

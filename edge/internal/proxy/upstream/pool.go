@@ -135,7 +135,7 @@ func (p *Pool) isUsable(pooled idleConn, now time.Time) bool {
 		return false
 	}
 	if pooled.conn != nil {
-		return pooled.conn.Buffered() == 0 && pooled.conn.idleChecker.isIdle()
+		return pooled.conn.IsIdle()
 	}
 	return pooled.watcher.IsIdle(pooled.rawConn.FD)
 }
@@ -298,17 +298,30 @@ func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
 // Release implements Exchange. It returns the connection to the pool if it can be reused.
 func (c *Conn) Release(resp *http.Response) {
 	switch {
+	case c.HasLogin():
+		_ = c.Close()
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
-	case c.isReusable(resp):
+	case c.IsReusable(resp):
 		c.wasReused = true
+		if c.reader.Size() > readBufferSize { // see growReader
+			c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
+		}
 		c.pool.putIdle(c.address, idleConn{conn: c, idleSince: time.Now()})
 	default:
 		_ = c.Close()
 	}
 }
 
-func (c *Conn) isReusable(resp *http.Response) bool { return !resp.Close && c.Buffered() == 0 }
+// IsReusable reports whether the connection can carry another request after resp, whose body has been fully read.
+func (c *Conn) IsReusable(resp *http.Response) bool { return !resp.Close && c.Buffered() == 0 }
+
+// IsIdle reports whether the replica has neither sent anything since its last response nor closed the connection.
+func (c *Conn) IsIdle() bool { return c.Buffered() == 0 && c.idleChecker.isIdle() }
+
+// HasLogin reports whether the connection has ever carried credentials that log it in; see header.IsConnectionLogin.
+// The pool does not take it back. Instead of releasing it, its user may keep it for the same caller's next request.
+func (c *Conn) HasLogin() bool { return c.encoder.hasLogin }
 
 // Buffered implements Exchange.
 func (c *Conn) Buffered() int { return c.reader.Buffered() + len(c.prefetched) }

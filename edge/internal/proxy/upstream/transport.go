@@ -74,7 +74,8 @@ type Exchange interface {
 	SetResponseDeadline(now, deadline time.Time) error
 	// ReadResponse reads the response header, calling on1xx for each informational response before it. The
 	// body is streamed as it is read. Status 101 counts as final; see Detach. The response and its header
-	// map are valid until Release. The values in the map stay valid.
+	// map are valid until Release. The values in the map stay valid. Its keys are canonical, except as
+	// header.KeepsSpelling says.
 	ReadResponse(on1xx func(*http.Response)) (*http.Response, error)
 	// NothingReceived reports whether no byte of a response has arrived.
 	NothingReceived() bool
@@ -84,7 +85,7 @@ type Exchange interface {
 	// header. The response deadline no longer applies to it.
 	Detach() (raw net.Conn, buffered []byte)
 	// Release ends the exchange after the response body has been fully read, so that its connection can be
-	// reused.
+	// reused. A connection that has carried NTLM or Negotiate credentials is closed instead.
 	Release(resp *http.Response)
 	// Close aborts the exchange unless it has been released.
 	Close() error
@@ -101,6 +102,8 @@ type RequestHeader struct {
 	YieldFields func(yield func(name, value string))
 	// ContentLength is the body's length in bytes, or -1 for a chunked body of unknown length.
 	ContentLength int64
+	// DeclaresLength sends a Content-Length of 0 with any method, not only with POST, PUT and PATCH.
+	DeclaresLength bool
 	// Body, if not nil, is the whole body, which is written together with the header. Otherwise use SendBody.
 	Body []byte
 	// Trailer holds the trailers of a chunked body. Their names are declared in the header, and their values

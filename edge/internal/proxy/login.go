@@ -1,0 +1,193 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/serve"
+)
+
+// NTLM and Negotiate log in a connection, so whoever uses it next acts as that user. The pool therefore never takes
+// back a connection that has carried such credentials. This file binds it to the caller's connection instead, so that
+// the handshake and the caller's later requests work as they do without the edge.
+
+const (
+	// maxBoundConns limits the idle replica connections that are bound to one connection of a caller. The one that
+	// was used least recently is closed first, and its caller must log in again.
+	maxBoundConns = 16
+	// challengeUploadTimeout is how long a replica that has responded with 401 may leave the request body unread
+	// before the edge gives up the connection, and with it the handshake.
+	challengeUploadTimeout = time.Second
+)
+
+// loginKey identifies a login among those on one connection of a caller.
+type loginKey struct {
+	function string
+	client   string // X-Forwarded-For of a trusted proxy, whose connection serves many clients; otherwise empty
+}
+
+// boundConn is an idle replica connection that is reserved for one login.
+type boundConn struct {
+	key            loginKey
+	conn           *upstream.Conn
+	incarnationKey string // of the replica
+	address        string
+}
+
+// boundConns holds the replica connections of one caller's connection. It is that connection's serve.ConnResource.
+type boundConns struct {
+	mu       sync.Mutex // guards all below, which the streams of an HTTP/2 connection share
+	conns    []boundConn
+	isClosed bool
+}
+
+// put adds a connection, and closes the one that it replaces.
+func (b *boundConns) put(bound boundConn) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.isClosed {
+		_ = bound.conn.Close()
+		return
+	}
+	replaced := b.indexLocked(bound.key)
+	if replaced < 0 && len(b.conns) == maxBoundConns {
+		replaced = 0
+	}
+	if replaced >= 0 {
+		_ = b.conns[replaced].conn.Close()
+		b.conns = slices.Delete(b.conns, replaced, replaced+1)
+	}
+	b.conns = append(b.conns, bound)
+}
+
+// take removes and returns the login's connection if it leads to the leased replica. Otherwise it returns nil.
+func (b *boundConns) take(key loginKey, lease *replica.Lease) *upstream.Conn {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	i := b.indexLocked(key)
+	if i < 0 || b.conns[i].incarnationKey != lease.IncarnationKey() || b.conns[i].address != lease.Address {
+		return nil
+	}
+	conn := b.conns[i].conn
+	b.conns = slices.Delete(b.conns, i, i+1)
+	return conn
+}
+
+// replicaOf returns the incarnation key of the replica to which the login's connection leads, or "".
+func (b *boundConns) replicaOf(key loginKey) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if i := b.indexLocked(key); i >= 0 {
+		return b.conns[i].incarnationKey
+	}
+	return ""
+}
+
+func (b *boundConns) indexLocked(key loginKey) int {
+	return slices.IndexFunc(b.conns, func(bound boundConn) bool { return bound.key == key })
+}
+
+// Close closes the idle connections, and the others when they are put back.
+func (b *boundConns) Close() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, bound := range b.conns {
+		_ = bound.conn.Close()
+	}
+	b.conns = nil
+	b.isClosed = true
+	return nil
+}
+
+func loginKeyOf(r *http.Request, fn *replica.Function, viaTrustedProxy bool) loginKey {
+	key := loginKey{function: fn.Name()}
+	if viaTrustedProxy {
+		key.client = strings.Join(r.Header["X-Forwarded-For"], ",")
+	}
+	return key
+}
+
+// boundConnsFor returns the connections that r may use, or nil. The next request of a trusted proxy may come from
+// anybody, so it gets a bound connection only to continue a handshake.
+func boundConnsFor(r *http.Request, viaTrustedProxy bool) *boundConns {
+	conns, _ := serve.ConnResource(r, nil).(*boundConns)
+	if conns != nil && viaTrustedProxy && !header.HasConnectionLogin(r.Header) {
+		return nil
+	}
+	return conns
+}
+
+// BoundReplica returns the incarnation key of the replica of fn on which the connection of r has an NTLM or Negotiate
+// login, or "" if there is none. The request should go to that replica.
+func BoundReplica(r *http.Request, fn *replica.Function, viaTrustedProxy bool) string {
+	if conns := boundConnsFor(r, viaTrustedProxy); conns != nil {
+		return conns.replicaOf(loginKeyOf(r, fn, viaTrustedProxy))
+	}
+	return ""
+}
+
+// connectOrTakeBound returns the connection on which the caller has a login, or else any to the call's replica.
+func (f *Forwarder) connectOrTakeBound(ctx context.Context, x *exchange) (upstream.Exchange, error) {
+	if conn := x.takeBoundConn(); conn != nil {
+		return conn, nil
+	}
+	return f.connect(ctx, x)
+}
+
+// takeBoundConn returns the caller's own connection to the call's replica, or nil if it has none that is still open.
+func (x *exchange) takeBoundConn() *upstream.Conn {
+	conns := boundConnsFor(x.inbound, x.KeepForwardedHeaders)
+	if conns == nil || x.lease.UsePort(x.Port) != nil {
+		return nil
+	}
+	conn := conns.take(loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders), x.lease)
+	if conn == nil {
+		return nil
+	}
+	if !conn.IsIdle() {
+		_ = conn.Close()
+		return nil
+	}
+	x.lease.MarkConnected(true) // true keeps the dial limit from being raised, as nothing was dialed
+	return conn
+}
+
+// releaseConn ends an exchange whose response has been fully read. It binds a connection with a login to the caller's
+// connection, behind a trusted proxy only while the handshake lasts.
+func (x *exchange) releaseConn(exchange upstream.Exchange, resp *http.Response) {
+	conn, ok := exchange.(*upstream.Conn)
+	mayBind := !x.KeepForwardedHeaders || resp.StatusCode == http.StatusUnauthorized
+	if ok && conn.HasLogin() && mayBind && conn.IsReusable(resp) {
+		if conns, ok := serve.ConnResource(x.inbound, func() io.Closer { return &boundConns{} }).(*boundConns); ok {
+			conns.put(boundConn{
+				key: loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders), conn: conn,
+				incarnationKey: x.lease.IncarnationKey(), address: x.lease.Address,
+			})
+			return
+		}
+	}
+	exchange.Release(resp)
+}
+
+// awaitUploadAfterChallenge lets the upload finish if the replica has sent a challenge before reading the body. Other
+// early responses end the upload and close both connections, which would abort the handshake.
+func (x *exchange) awaitUploadAfterChallenge(resp *http.Response) {
+	if x.body == nil || resp.StatusCode != http.StatusUnauthorized || resp.Close ||
+		!header.HasConnectionLogin(x.inbound.Header) {
+		return
+	}
+	for {
+		bytesRead := x.bodyBytesRead.Load()
+		if x.waitForBodyReader(challengeUploadTimeout) || x.bodyBytesRead.Load() == bytesRead {
+			return
+		}
+	}
+}
