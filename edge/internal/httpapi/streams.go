@@ -123,8 +123,12 @@ func (s *StreamRoutes) serveAdministration(w http.ResponseWriter, r *http.Reques
 	if caller == nil {
 		return
 	}
+	method := r.Method
+	if method == http.MethodHead {
+		method = http.MethodGet
+	}
 	request := &wire.StreamRequest{
-		Operation: streamOperations[r.Method+" "+pattern], Caller: caller, Stream: info.Name, Item: []byte(item),
+		Operation: streamOperations[method+" "+pattern], Caller: caller, Stream: info.Name, Item: []byte(item),
 		Query: []byte(info.Query),
 	}
 	if strings.HasPrefix(pattern, "functions/") {
@@ -297,6 +301,9 @@ func (s *StreamRoutes) serveBody(
 		return
 	}
 	relayResponse(w, reply)
+	if r.Method == http.MethodHead {
+		return
+	}
 	controller := http.NewResponseController(w)
 	defer func() { _ = controller.SetWriteDeadline(time.Time{}) }()
 	chunk := response.GetAnswer().GetBody()

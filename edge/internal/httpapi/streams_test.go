@@ -25,6 +25,7 @@ import (
 type streamFixture struct {
 	fixture
 	published *wire.PublishMessage
+	response  *wire.StreamResponse // to any other request
 	err       error
 }
 
@@ -39,8 +40,11 @@ func newStreamFixture() *streamFixture {
 			fx.published = m
 			return &wire.OpResult{Code: wire.Code_CODE_OK, Id: []byte("id")}, fx.err
 		},
-		SendToQueue: func(context.Context, *wire.StreamRequest) (*wire.StreamResponse, error) { return nil, fx.err },
-		Budget:      message.NewBudget(10, 1<<20, quota.Rule{}), Log: slog.New(slog.DiscardHandler),
+		SendToQueue: func(context.Context, *wire.StreamRequest) (*wire.StreamResponse, error) {
+			return fx.response, fx.err
+		},
+		DownloadSlots: quota.NewPool("downloads", 1, quota.Rule{}),
+		Budget:        message.NewBudget(10, 1<<20, quota.Rule{}), Log: slog.New(slog.DiscardHandler),
 	})
 	return fx
 }
@@ -111,5 +115,15 @@ func TestStreamErrorsOfTheQueue(t *testing.T) {
 				t.Errorf("%s after %v: %d %v %s", method, c.err, w.Code, w.Header(), w.Body)
 			}
 		}
+	}
+}
+
+func TestHeadOfMessageBodyHasOnlyItsSize(t *testing.T) {
+	t.Parallel()
+	fx := newStreamFixture()
+	fx.response = &wire.StreamResponse{Answer: &wire.AskResponse{Status: 200, Body: []byte("first chunk")}, BodySize: 5000}
+	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "HEAD", "/data/streams/orders/messages/id/body")
+	if w.Code != 200 || w.Header().Get("Content-Length") != "5000" || w.Body.Len() != 0 {
+		t.Errorf("%d %v %.100s", w.Code, w.Header(), w.Body)
 	}
 }

@@ -61,7 +61,7 @@ sections:
     body: *message
     responses: *published
     problems: *publishProblems
-  - route: GET /data/streams
+  - route: GET,HEAD /data/streams
     id: listStreams
     summary: List streams
     text: Lists the streams that the caller may read, by name.
@@ -71,7 +71,7 @@ sections:
     problems: &readProblems [bad-request, unavailable]
     example: |
       curl http://127.0.0.1:30021/data/streams
-  - route: GET /data/streams/{stream}/metadata
+  - route: GET,HEAD /data/streams/{stream}/metadata
     id: getStream
     summary: Describe a stream
     text: Returns a stream's policy, its size, and its oldest and newest message.
@@ -79,7 +79,7 @@ sections:
     responses:
       200: {text: The stream., json: Stream}
     problems: *readProblems
-  - route: GET /data/streams/{stream}/messages
+  - route: GET,HEAD /data/streams/{stream}/messages
     id: listMessages
     summary: List messages
     text: Lists the retained messages, oldest first, without consuming them.
@@ -87,21 +87,21 @@ sections:
     responses: &messages
       200: {text: One page of messages., json: MessagePage}
     problems: &messageProblems [bad-request, message-expired, unavailable]
-  - route: GET /data/streams/{stream}
+  - route: GET,HEAD /data/streams/{stream}
     id: readStream
     summary: List messages by the short path
     text: The same as `GET /data/streams/{stream}/messages`.
     parameters: [streamLimit, afterMessage]
     responses: *messages
     problems: *messageProblems
-  - route: GET /data/streams/{stream}/messages/{messageId}
+  - route: GET,HEAD /data/streams/{stream}/messages/{messageId}
     id: getMessage
     summary: Describe a message
     text: Returns the time, content type and size of a message.
     responses:
       200: {text: The message without its body., json: StreamMessage}
     problems: *messageProblems
-  - route: GET /data/streams/{stream}/messages/{messageId}/body
+  - route: GET,HEAD /data/streams/{stream}/messages/{messageId}/body
     id: getMessageBody
     summary: Download the body of a message
     text: Returns the body as an attachment, whatever its content type. The publisher's headers cannot be read.
@@ -116,7 +116,7 @@ sections:
         media: [application/octet-stream]
         headers: [ETag, Accept-Ranges, Content-Disposition, Content-Range]
     problems: [bad-request, message-expired, range-not-satisfiable, full, unavailable]
-  - route: GET /data/streams/{stream}/functions
+  - route: GET,HEAD /data/streams/{stream}/functions
     id: listSubscriptions
     summary: List subscriptions
     text: Lists the subscribed functions by name, each with its position and lag.
@@ -124,7 +124,7 @@ sections:
     responses:
       200: {text: One page of subscriptions., json: SubscriptionPage}
     problems: *readProblems
-  - route: GET /data/streams/{stream}/functions/{function}
+  - route: GET,HEAD /data/streams/{stream}/functions/{function}
     id: getSubscription
     summary: Describe a subscription
     text: Returns one function's position and lag.
