@@ -1,6 +1,10 @@
 package upstream
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+)
 
 // newHTTP2Transport returns the cleartext HTTP/2 (h2c) transport for gRPC calls. It sends no PINGs, because
 // gRPC servers treat more than one in five minutes as abuse and close the connection with all its calls. TCP
@@ -19,5 +23,8 @@ func newHTTP2Transport(o Options) *http.Transport {
 
 // RoundTripGRPC implements Transport.
 func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
+	if header.HasConnectionLogin(request.Header) {
+		return p.roundTripAlone(request)
+	}
 	return p.http2.RoundTrip(request)
 }
