@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 // Each direction of an upgraded connection holds its buffer even while idle, so the buffer starts small and
@@ -21,6 +22,18 @@ import (
 const (
 	minTunnelBufferBytes = 256
 	maxTunnelBufferBytes = 4 << 10
+)
+
+// A direction that fills even that buffer borrows a large one until the burst ends. maxBulkBuffers bounds the memory
+// that stalled tunnels can hold in this way; further tunnels keep using their own buffers.
+const (
+	bulkBufferBytes = 64 << 10
+	maxBulkBuffers  = 256
+)
+
+var (
+	bulkBuffers     = sync.Pool{New: func() any { return new([bulkBufferBytes]byte) }}
+	bulkBufferSlots = make(chan struct{}, maxBulkBuffers)
 )
 
 // upgradeProtocols returns the protocols the request's connection may be switched to, in the caller's
@@ -54,6 +67,7 @@ func runTunnel(
 	}
 	defer callerConn.Close()
 	functionConn, earlyFunctionBytes := conn.Detach()
+	functionConn = socket.WithRawSyscalls(functionConn)
 	handshake.Write(earlyFunctionBytes)
 	earlyCallerBytes := releaseBuffers(callerBuffer, callerConn)
 	closeBoth := sync.OnceFunc(func() {
@@ -104,19 +118,45 @@ func copyStream(dst, src net.Conn, initialBytes []byte, idleMonitor *streamIdleM
 	}
 	buf := make([]byte, minTunnelBufferBytes)
 	for {
-		n, err := activityReader{src, idleMonitor}.Read(buf)
-		if n > 0 {
-			if _, err := dst.Write(buf[:n]); err != nil {
-				return
-			}
-		}
-		if err != nil {
+		n, ok := copyOnce(dst, src, buf, idleMonitor)
+		switch {
+		case !ok:
+			return
+		case n == minTunnelBufferBytes && len(buf) < maxTunnelBufferBytes:
+			buf = make([]byte, maxTunnelBufferBytes)
+		case n == maxTunnelBufferBytes && !copyBurst(dst, src, idleMonitor):
 			return
 		}
-		if n == minTunnelBufferBytes && len(buf) < maxTunnelBufferBytes {
-			buf = make([]byte, maxTunnelBufferBytes)
+	}
+}
+
+// copyBurst copies through a large buffer, if one is available, until a read leaves part of it unused. It returns
+// false if either end is closed.
+func copyBurst(dst, src net.Conn, idleMonitor *streamIdleMonitor) (ok bool) {
+	select {
+	case bulkBufferSlots <- struct{}{}:
+		defer func() { <-bulkBufferSlots }()
+	default:
+		return true
+	}
+	buf := bulkBuffers.Get().(*[bulkBufferBytes]byte)
+	defer bulkBuffers.Put(buf)
+	for {
+		if n, ok := copyOnce(dst, src, buf[:], idleMonitor); !ok || n < len(buf) {
+			return ok
 		}
 	}
+}
+
+// copyOnce reads once into buf, and writes what it got. ok is false if either end is closed.
+func copyOnce(dst, src net.Conn, buf []byte, idleMonitor *streamIdleMonitor) (n int, ok bool) {
+	n, err := activityReader{src, idleMonitor}.Read(buf)
+	if n > 0 {
+		if _, err := dst.Write(buf[:n]); err != nil {
+			return 0, false
+		}
+	}
+	return n, err == nil
 }
 
 func closeWrite(c net.Conn) error {

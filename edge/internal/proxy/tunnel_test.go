@@ -2,6 +2,8 @@ package proxy_test
 
 import (
 	"bufio"
+	"bytes"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net"
@@ -48,4 +50,34 @@ func TestTunnelOutlivesResponseTimeout(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The sizes make the tunnel switch between its buffers in both directions.
+func TestTunnelKeepsMessagesOfAllSizesIntact(t *testing.T) {
+	t.Parallel()
+	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+	p := startProxy(t, startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
+		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n"+upgrade)
+		_, _ = io.Copy(conn, r)
+	}))
+	conn, err := net.Dial("tcp", p.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	fmt.Fprint(conn, "GET /function/fib/ HTTP/1.1\r\nHost: e\r\n"+upgrade)
+	r := bufio.NewReader(conn)
+	readHeaderLines(r)
+	for _, size := range []int{1, 256, 4 << 10, 1, 68 << 10, 8 << 20, 1, 4 << 10} {
+		message, echo := make([]byte, size), make([]byte, size)
+		_, _ = rand.Read(message)
+		go func() { _, _ = conn.Write(message) }()
+		if _, err := io.ReadFull(r, echo); err != nil || !bytes.Equal(echo, message) {
+			t.Fatalf("%d bytes were not echoed: %v", size, err)
+		}
+	}
+	_ = conn.Close()
+	p.waitForIdle(t)
 }
