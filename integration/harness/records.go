@@ -78,6 +78,8 @@ type Record struct {
 	Body    string
 	Seq     int  // number of the request within its process
 	Aborted bool // the caller disconnected before the response was complete
+	// OpenWebSockets counts, for "term", the upgraded connections that were still open.
+	OpenWebSockets int
 }
 
 // All returns every record of a function, in file order. A partial last line from a killed recorder is

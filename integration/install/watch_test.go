@@ -117,3 +117,36 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 		t.Errorf("a process that watches by itself was restarted for more than its env file:\n%s", events)
 	}
 }
+
+// webSocketApp accepts upgrades, and logs how many are still open shortly after its stop signal.
+const webSocketApp = `let open = 0
+require('node:http').createServer((req, res) => res.end('version 1')).on('upgrade', (req, socket) => {
+  open++
+  socket.on('close', () => open--).on('end', () => socket.destroy()).on('error', () => {}).resume()
+  socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n')
+}).listen(process.env.PORT)
+process.on('SIGTERM', () => setTimeout(() => { console.log('open at the stop: ' + open); process.exit() }, 1000))
+`
+
+func TestWatchClosesWebSockets(t *testing.T) {
+	requirePrograms(t, "node")
+	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	up.Get("/", "version 1")
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, up.URL+"/", nil)
+	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
+	request.Host = request.URL.Host
+	request.URL.Host = "127.0.0.1:" + request.URL.Port()
+	response, err := http.DefaultTransport.RoundTrip(request)
+	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatal(response, err)
+	}
+	defer response.Body.Close()
+	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(webSocketApp+"// saved\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	waitUntil(waitTimeout, func() bool { return strings.Contains(up.Output(), "open at the stop") })
+	if !strings.Contains(up.Output(), "open at the stop: 0") {
+		t.Errorf("the edge did not close the WebSocket:\n%s", up.Output())
+	}
+}

@@ -70,6 +70,8 @@ type Line struct {
 	Body    string      `json:",omitempty"`
 	Seq     int         `json:",omitempty"`
 	Aborted bool        `json:",omitempty"`
+	// OpenWebSockets counts, for "term", the upgraded connections that were still open.
+	OpenWebSockets int `json:",omitempty"`
 }
 
 type recorder struct {
@@ -78,6 +80,7 @@ type recorder struct {
 	lastSeq              int             // guarded by mu
 	seenKeys             map[string]bool // guarded by mu; the key= values of requests that had first=
 	replicaIndex         string
+	webSockets           sync.Map      // the keys are the upgraded connections
 	routesReadyAt        time.Time     // when paths other than /health start to work
 	concurrencySemaphore chan struct{} // enforces the concurrency limit $TAKES; nil means no limit
 }
@@ -217,6 +220,8 @@ func (r *recorder) echoWebSocket(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer conn.Close()
+	r.webSockets.Store(conn, nil)
+	defer r.webSockets.Delete(conn)
 	fmt.Fprintf(conn,
 		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-Replica: %s\r\n\r\n",
 		r.replicaIndex)
@@ -309,7 +314,7 @@ func main() {
 		defer close(shutdownDone)
 		<-ctx.Done()
 		if os.Getenv("RECORD_END") != "" {
-			r.appendLine(Line{Phase: "term"})
+			r.appendLine(Line{Phase: "term", OpenWebSockets: r.countOpenWebSockets()})
 		}
 		shutdownCtx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		defer cancel()

@@ -103,6 +103,9 @@ type LocalReplica struct {
 	// Unplaced is set if the replica cannot be created, like an unschedulable pod, so that requesting more
 	// replicas would not help. Detail has the reason.
 	Unplaced bool `json:"unplaced,omitempty"`
+	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop
+	// signal so that the edges can close its upgraded and TCP connections.
+	AwaitsDisconnect bool `json:"awaitsDisconnect,omitempty"`
 }
 
 // LocalComponent is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.

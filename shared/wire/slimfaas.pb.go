@@ -486,6 +486,56 @@ func (ReplicaState) EnumDescriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{7}
 }
 
+// Closure says which connections to a replica the edges must close.
+type Closure int32
+
+const (
+	Closure_CLOSURE_UNSPECIFIED Closure = 0 // none
+	Closure_CLOSURE_UPGRADED    Closure = 1 // upgraded connections, such as WebSockets
+	Closure_CLOSURE_ALL         Closure = 2 // upgraded connections and those to TCP ports
+)
+
+// Enum value maps for Closure.
+var (
+	Closure_name = map[int32]string{
+		0: "CLOSURE_UNSPECIFIED",
+		1: "CLOSURE_UPGRADED",
+		2: "CLOSURE_ALL",
+	}
+	Closure_value = map[string]int32{
+		"CLOSURE_UNSPECIFIED": 0,
+		"CLOSURE_UPGRADED":    1,
+		"CLOSURE_ALL":         2,
+	}
+)
+
+func (x Closure) Enum() *Closure {
+	p := new(Closure)
+	*p = x
+	return p
+}
+
+func (x Closure) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Closure) Descriptor() protoreflect.EnumDescriptor {
+	return file_slimfaas_proto_enumTypes[8].Descriptor()
+}
+
+func (Closure) Type() protoreflect.EnumType {
+	return &file_slimfaas_proto_enumTypes[8]
+}
+
+func (x Closure) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Closure.Descriptor instead.
+func (Closure) EnumDescriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+}
+
 type ProbeKind int32
 
 const (
@@ -522,11 +572,11 @@ func (x ProbeKind) String() string {
 }
 
 func (ProbeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[8].Descriptor()
+	return file_slimfaas_proto_enumTypes[9].Descriptor()
 }
 
 func (ProbeKind) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[8]
+	return &file_slimfaas_proto_enumTypes[9]
 }
 
 func (x ProbeKind) Number() protoreflect.EnumNumber {
@@ -535,7 +585,7 @@ func (x ProbeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProbeKind.Descriptor instead.
 func (ProbeKind) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+	return file_slimfaas_proto_rawDescGZIP(), []int{9}
 }
 
 // NotLeader is the error detail that a follower returns. leader_api is empty if it knows of no leader.
@@ -6787,7 +6837,9 @@ type Replica struct {
 	// startup, if set, is used instead of probe until it has succeeded once.
 	Startup *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
 	// worker is set for a worker, whose id is in instance. A worker has no host and no ports, so an older edge never calls it.
-	Worker        *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
+	// closure is set while the replica's stop waits for the edges to close connections.
+	Closure       Closure `protobuf:"varint,12,opt,name=closure,proto3,enum=slimfaas.v1.Closure" json:"closure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6897,6 +6949,13 @@ func (x *Replica) GetWorker() *WorkerPlace {
 		return x.Worker
 	}
 	return nil
+}
+
+func (x *Replica) GetClosure() Closure {
+	if x != nil {
+		return x.Closure
+	}
+	return Closure_CLOSURE_UNSPECIFIED
 }
 
 // WorkerPlace names the edge that holds a worker's connection.
@@ -8331,10 +8390,12 @@ func (x *WorkCount) GetBusyUs() uint64 {
 }
 
 type DrainReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Replica       string                 `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"` // of the record applied
-	Open          uint32                 `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`      // in-flight + streams + deliveries on this replica
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Replica string                 `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"` // of the record applied
+	Open    uint32                 `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`      // in-flight + streams + deliveries on this replica
+	// How many of the open calls are upgraded or TCP connections. An edge that ignores Replica.closure omits it.
+	Connections   uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8386,6 +8447,13 @@ func (x *DrainReport) GetVersion() *Version {
 func (x *DrainReport) GetOpen() uint32 {
 	if x != nil {
 		return x.Open
+	}
+	return 0
+}
+
+func (x *DrainReport) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
 	}
 	return 0
 }
@@ -9983,7 +10051,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xfa\x02\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xaa\x03\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -9996,7 +10064,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0eshared_address\x18\t \x01(\bR\rsharedAddress\x12,\n" +
 	"\astartup\x18\n" +
 	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\x120\n" +
-	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\";\n" +
+	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\x12.\n" +
+	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\";\n" +
 	"\vWorkerPlace\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
@@ -10117,11 +10186,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
-	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"k\n" +
+	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\x8d\x01\n" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\rR\x04open\"\xe3\x03\n" +
+	"\x04open\x18\x03 \x01(\rR\x04open\x12 \n" +
+	"\vconnections\x18\x04 \x01(\rR\vconnections\"\xe3\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -10277,7 +10347,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x16REPLICA_STATE_STARTING\x10\x02\x12\x17\n" +
 	"\x13REPLICA_STATE_READY\x10\x03\x12\x1a\n" +
 	"\x16REPLICA_STATE_DRAINING\x10\x04\x12\x16\n" +
-	"\x12REPLICA_STATE_GONE\x10\x05*e\n" +
+	"\x12REPLICA_STATE_GONE\x10\x05*I\n" +
+	"\aClosure\x12\x17\n" +
+	"\x13CLOSURE_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10CLOSURE_UPGRADED\x10\x01\x12\x0f\n" +
+	"\vCLOSURE_ALL\x10\x02*e\n" +
 	"\tProbeKind\x12\x1a\n" +
 	"\x16PROBE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPROBE_KIND_NONE\x10\x01\x12\x13\n" +
@@ -10323,7 +10397,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 	return file_slimfaas_proto_rawDescData
 }
 
-var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
 var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
@@ -10334,302 +10408,304 @@ var file_slimfaas_proto_goTypes = []any{
 	(CallState)(0),               // 5: slimfaas.v1.CallState
 	(KeepAwake)(0),               // 6: slimfaas.v1.KeepAwake
 	(ReplicaState)(0),            // 7: slimfaas.v1.ReplicaState
-	(ProbeKind)(0),               // 8: slimfaas.v1.ProbeKind
-	(*NotLeader)(nil),            // 9: slimfaas.v1.NotLeader
-	(*SubmitRequest)(nil),        // 10: slimfaas.v1.SubmitRequest
-	(*SubmitResponse)(nil),       // 11: slimfaas.v1.SubmitResponse
-	(*Op)(nil),                   // 12: slimfaas.v1.Op
-	(*OpResult)(nil),             // 13: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 14: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 15: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 16: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 17: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 18: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 19: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 20: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 21: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 22: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 23: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 24: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 25: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 26: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 27: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 28: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 29: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 30: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 31: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 32: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 33: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 34: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 35: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 36: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 37: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 38: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 39: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 40: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 41: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 42: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 43: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 44: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 45: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 46: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 47: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 48: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 49: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 50: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 51: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 52: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 53: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 54: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 55: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 56: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 57: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 58: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 59: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 60: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 61: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 62: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 63: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 64: slimfaas.v1.FactsRequest
-	(*FactsResponse)(nil),        // 65: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 66: slimfaas.v1.Session
-	(*Lock)(nil),                 // 67: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 68: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 69: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 70: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 71: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 72: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 73: slimfaas.v1.ProcessStatus
-	(*CertificateStatus)(nil),    // 74: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 75: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 76: slimfaas.v1.AccessSettings
-	(*ConfigWarnings)(nil),       // 77: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 78: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 79: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 80: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 81: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 82: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 83: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 84: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 85: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 86: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 87: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 88: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 89: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 90: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 91: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 92: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 93: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 94: slimfaas.v1.FunctionRecord
-	(*PortGrant)(nil),            // 95: slimfaas.v1.PortGrant
-	(*Replica)(nil),              // 96: slimfaas.v1.Replica
-	(*WorkerPlace)(nil),          // 97: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 98: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 99: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 100: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 101: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 102: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 103: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 104: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 105: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 106: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 107: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 108: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 109: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 110: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 111: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 112: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 113: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 114: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 115: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 116: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 117: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 118: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 119: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 120: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 121: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 122: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 123: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 124: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 125: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 126: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 127: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 128: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 129: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 130: slimfaas.v1.EventResult
-	nil,                          // 131: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 132: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 133: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 134: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 135: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 136: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 137: slimfaas.v1.ReadFileRequest
+	(Closure)(0),                 // 8: slimfaas.v1.Closure
+	(ProbeKind)(0),               // 9: slimfaas.v1.ProbeKind
+	(*NotLeader)(nil),            // 10: slimfaas.v1.NotLeader
+	(*SubmitRequest)(nil),        // 11: slimfaas.v1.SubmitRequest
+	(*SubmitResponse)(nil),       // 12: slimfaas.v1.SubmitResponse
+	(*Op)(nil),                   // 13: slimfaas.v1.Op
+	(*OpResult)(nil),             // 14: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 15: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 16: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 17: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 18: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 19: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 20: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 21: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 22: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 23: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 24: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 25: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 26: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 27: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 28: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 29: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 30: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 31: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 32: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 33: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 34: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 35: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 36: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 37: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 38: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 39: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 40: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 41: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 42: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 43: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 44: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 45: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 46: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 47: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 48: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 49: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 50: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 51: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 52: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 53: slimfaas.v1.GetResultResponse
+	(*ListCallsRequest)(nil),     // 54: slimfaas.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),    // 55: slimfaas.v1.ListCallsResponse
+	(*CancelCallsRequest)(nil),   // 56: slimfaas.v1.CancelCallsRequest
+	(*CancelCallsResponse)(nil),  // 57: slimfaas.v1.CancelCallsResponse
+	(*ListDeadRequest)(nil),      // 58: slimfaas.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),     // 59: slimfaas.v1.ListDeadResponse
+	(*RedriveRequest)(nil),       // 60: slimfaas.v1.RedriveRequest
+	(*RedriveResponse)(nil),      // 61: slimfaas.v1.RedriveResponse
+	(*PurgeRequest)(nil),         // 62: slimfaas.v1.PurgeRequest
+	(*PurgeResponse)(nil),        // 63: slimfaas.v1.PurgeResponse
+	(*Call)(nil),                 // 64: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 65: slimfaas.v1.FactsRequest
+	(*FactsResponse)(nil),        // 66: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 67: slimfaas.v1.Session
+	(*Lock)(nil),                 // 68: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 69: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 70: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 71: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 72: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 73: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 74: slimfaas.v1.ProcessStatus
+	(*CertificateStatus)(nil),    // 75: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 76: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 77: slimfaas.v1.AccessSettings
+	(*ConfigWarnings)(nil),       // 78: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 79: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 80: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 81: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 82: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 83: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 84: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 85: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 86: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 87: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 88: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 89: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 90: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 91: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 92: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 94: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
+	(*PortGrant)(nil),            // 96: slimfaas.v1.PortGrant
+	(*Replica)(nil),              // 97: slimfaas.v1.Replica
+	(*WorkerPlace)(nil),          // 98: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 99: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 100: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 101: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 102: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 103: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 104: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 105: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 106: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 107: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 108: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 109: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 110: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 111: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 112: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 113: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 114: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 115: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 116: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 117: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 118: slimfaas.v1.DemandReport
+	(*StreamProblem)(nil),        // 119: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 120: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 121: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 122: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 123: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 124: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 125: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 126: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 127: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 128: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 129: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 130: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 131: slimfaas.v1.EventResult
+	nil,                          // 132: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 133: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 134: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 135: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 136: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 137: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 138: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
-	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	13,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	14,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	17,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	18,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	19,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	20,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	21,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	22,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	23,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	24,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	26,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	132, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	133, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	13,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
+	14,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	15,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	18,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	19,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	20,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	21,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	22,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	23,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	24,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	25,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	27,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	16,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	17,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	133, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	134, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	36,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	134, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	37,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	135, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
 	3,   // 22: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	25,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	26,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
 	0,   // 24: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	31,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	32,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	41,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	34,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	44,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	35,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	36,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	39,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	40,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	42,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	43,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	9,   // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	47,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	32,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	33,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	44,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	33,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	32,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	33,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	42,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	35,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	45,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	36,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	37,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	40,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	41,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	43,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	44,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	10,  // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	48,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	33,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	34,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	45,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	34,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
 	4,   // 42: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
 	0,   // 43: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	45,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	46,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	48,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	63,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	63,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	46,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	47,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	49,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	64,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	64,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	5,   // 49: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	63,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	64,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
 	0,   // 51: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
 	5,   // 52: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
 	0,   // 53: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
 	0,   // 54: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	63,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	64,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
 	5,   // 56: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	66,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	67,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	68,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	69,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	67,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	68,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	69,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	70,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
 	3,   // 61: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	80,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	73,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	74,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	75,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	76,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	77,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	79,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	78,  // 69: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	72,  // 70: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	80,  // 71: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	91,  // 72: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	92,  // 73: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	93,  // 74: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	96,  // 75: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	81,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	74,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	75,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	76,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	77,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	78,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	80,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	79,  // 69: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	73,  // 70: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	81,  // 71: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	92,  // 72: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	93,  // 73: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	94,  // 74: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	97,  // 75: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	6,   // 76: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	95,  // 77: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	96,  // 77: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
 	7,   // 78: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	98,  // 79: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	98,  // 80: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	97,  // 81: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 82: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	131, // 83: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	93,  // 84: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	93,  // 85: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	99,  // 86: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	94,  // 87: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	96,  // 88: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	94,  // 89: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	93,  // 90: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	108, // 91: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	106, // 92: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	107, // 93: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	107, // 94: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	116, // 95: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	115, // 96: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	115, // 97: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	110, // 98: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	109, // 99: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	112, // 100: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	73,  // 101: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	93,  // 102: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	120, // 103: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 104: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	119, // 105: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	135, // 106: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	118, // 107: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	124, // 108: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	73,  // 109: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	136, // 110: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	128, // 111: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	130, // 112: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 113: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 114: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 115: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 116: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 117: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 118: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 119: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 120: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 121: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 122: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 123: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 124: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 125: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 126: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	132, // 127: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	137, // 128: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	100, // 129: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 130: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	83,  // 131: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	84,  // 132: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	85,  // 133: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	87,  // 134: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	89,  // 135: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 136: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 137: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 138: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 139: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 140: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 141: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 142: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 143: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 144: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 145: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 146: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	117, // 147: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 148: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 149: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	134, // 150: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 151: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	101, // 152: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 153: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	86,  // 154: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 155: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	86,  // 156: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 157: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	90,  // 158: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	136, // [136:159] is the sub-list for method output_type
-	113, // [113:136] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	99,  // 79: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	99,  // 80: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	98,  // 81: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 82: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	9,   // 83: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	132, // 84: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 85: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	94,  // 86: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	100, // 87: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 88: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	97,  // 89: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 90: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 91: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	109, // 92: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	107, // 93: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	108, // 94: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	108, // 95: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	117, // 96: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	116, // 97: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	116, // 98: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	111, // 99: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	110, // 100: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	113, // 101: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	74,  // 102: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	94,  // 103: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	121, // 104: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	81,  // 105: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	120, // 106: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	136, // 107: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	119, // 108: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	125, // 109: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	74,  // 110: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	137, // 111: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	129, // 112: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	131, // 113: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	11,  // 114: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	30,  // 115: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	28,  // 116: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	50,  // 117: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	52,  // 118: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	58,  // 119: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	60,  // 120: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	62,  // 121: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	54,  // 122: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	56,  // 123: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	65,  // 124: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	71,  // 125: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	72,  // 126: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	38,  // 127: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	133, // 128: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	138, // 129: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	101, // 130: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	82,  // 131: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 132: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 133: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 134: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 135: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 136: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	12,  // 137: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	31,  // 138: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	29,  // 139: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	51,  // 140: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	53,  // 141: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	59,  // 142: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	61,  // 143: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	63,  // 144: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	55,  // 145: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	57,  // 146: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	66,  // 147: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	118, // 148: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	73,  // 149: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	39,  // 150: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	135, // 151: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	39,  // 152: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	102, // 153: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	83,  // 154: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 155: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 156: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 157: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 158: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 159: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	137, // [137:160] is the sub-list for method output_type
+	114, // [114:137] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10684,7 +10760,7 @@ func file_slimfaas_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
-			NumEnums:      9,
+			NumEnums:      10,
 			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   4,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
@@ -81,6 +82,8 @@ func (f *Forwarder) attemptRequest(
 		if !finishUpload() {
 			panic(http.ErrAbortHandler) // the rest of the body would be parsed as the new protocol
 		}
+		ctx, untrack := x.lease.TrackConnection(ctx, replica.Upgraded)
+		defer untrack()
 		runTunnel(ctx, w, resp, conn, x.idleMonitor)
 		return false
 	}

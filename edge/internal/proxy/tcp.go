@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
 // ServeTCP connects a caller's raw TCP connection to a replica, and relays bytes until both sides have finished or
@@ -33,6 +34,8 @@ func (f *Forwarder) ServeTCP(ctx context.Context, callerConn *net.TCPConn, c *Ca
 	}
 	x.idleMonitor.start(x.lease)
 	defer x.idleMonitor.stop()
+	ctx, untrack := x.lease.TrackConnection(ctx, replica.TCP)
+	defer untrack()
 	tcprelay.Run(ctx, callerConn, replicaConn, x.idleMonitor.recordActivity)
 	return nil
 }

@@ -110,6 +110,7 @@ func (f *Function) DrainingReplicas() []*wire.DrainReport {
 		if r.State == wire.ReplicaState_REPLICA_STATE_DRAINING {
 			reports = append(reports, &wire.DrainReport{
 				Replica: r.Name, Version: snapshot.record.GetVersion(), Open: uint32(max(0, r.state.load.OpenCalls())),
+				Connections: uint32(r.state.connections.count()),
 			})
 		}
 	}
@@ -280,6 +281,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 			state.inRecord = true
 		}
 		f.updateRoutingMode(state, r, isColdStart)
+		state.connections.applyClosure(r.GetClosure())
 		newSnapshot.replicas = append(newSnapshot.replicas, entry)
 	}
 	for _, r := range rec.GetReplicas() {

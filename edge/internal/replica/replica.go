@@ -40,6 +40,7 @@ type replicaState struct {
 	load                 load.Replica
 	slots                slotPool // enforces the per-replica limit on sync calls (NumberParallelRequestPerPodSync)
 	dialLimiter          dialLimiter
+	connections          connectionSet
 	routingMode          atomic.Int32
 	passedStartupProbe   atomic.Bool
 	passedReadinessProbe atomic.Bool  // as run by this edge

@@ -41,6 +41,7 @@ func (t *leaderTerm) advanceDrain(
 	if st.scalingHistory != nil {
 		meanCallDuration = st.scalingHistory.MeanCallDuration()
 	}
+	timeouts := drain.Timeouts{Idle: t.IdleDrainTimeout, Manual: t.ManualDrainTimeout}
 	previousDrain := st.drain
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
@@ -49,7 +50,7 @@ func (t *leaderTerm) advanceDrain(
 		StopsByOrdinal: f.Kind == "StatefulSet", StopsUnreadyFirst: f.StopsUnreadyFirst,
 		NeedsIdleCheck: st.awaitsIdleChecks(), AwaitsCallbacks: st.turn.AwaitsCallbacks,
 		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
-		Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
+		Limits: drain.LimitsFor(st.drainReason(), timeouts), MeanCallDuration: meanCallDuration,
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
@@ -60,6 +61,7 @@ func (t *leaderTerm) advanceDrain(
 		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims,
 			"reason", st.decision.Reason)
 	}
+	t.logClosures(f, st, previousDrain)
 	if action == drain.Stop && now.Before(st.retryAt) {
 		return drain.Wait
 	}
@@ -74,26 +76,47 @@ func (t *leaderTerm) cancelDrain(f *workload.Function, st *functionState) {
 	}
 }
 
-// drainTimeout returns how long a drain waits for open work, or 0 for no limit. The autoscaler never stops a
-// replica that still has calls.
-func (t *leaderTerm) drainTimeout(st *functionState) time.Duration {
-	switch st.decision.Kind {
-	case decide.ManualOverride:
-		return t.ManualDrainTimeout
-	case decide.Autoscale:
-		return 0
+// drainReason returns why the function's decision lowers its replica count.
+func (st *functionState) drainReason() drain.Reason {
+	isManual := st.decision.Kind == decide.ManualOverride
+	switch {
+	case st.decision.Kind == decide.Autoscale:
+		return drain.Autoscale
+	case isManual && st.decisionInput.Paused:
+		return drain.Pause
+	case isManual && st.restart != nil:
+		return drain.RollingRestart
+	case isManual:
+		return drain.Override
+	case st.restart != nil:
+		return drain.Restart
+	case st.turn.Yields():
+		return drain.GroupSwitch
 	default:
-		return t.IdleDrainTimeout
+		return drain.Sleep
 	}
 }
 
-// drainDeadline returns when the function's drain stops waiting for open work. It returns the zero time if
-// there is no drain or no limit.
-func (t *leaderTerm) drainDeadline(st *functionState) time.Time {
-	if timeout := t.drainTimeout(st); st.drain != nil && timeout > 0 {
-		return st.drain.StartedAt.Add(timeout)
+// logClosures logs the victims whose connections the edges are told to close in this pass.
+func (t *leaderTerm) logClosures(f *workload.Function, st *functionState, previous *drain.Drain) {
+	if st.drain == nil || previous == nil {
+		return
 	}
-	return time.Time{}
+	for victim, closure := range st.drain.Closures {
+		if closure > previous.Closures[victim] {
+			t.Log.Info("drain timed out; closing connections", "fn", f.Name, "replica", victim.Name,
+				"reason", st.decision.Reason)
+		}
+	}
+}
+
+// drainDeadline returns when the function's drain next stops waiting for something. It returns the zero time if
+// there is no drain or no limit.
+func (st *functionState) drainDeadline() time.Time {
+	if st.drain == nil {
+		return time.Time{}
+	}
+	return st.drain.NextStepAt
 }
 
 // drainCandidates returns the replicas that exist and were not asked to stop. The list is needed only
@@ -137,9 +160,10 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 		if i < 0 {
 			return drain.Report{}
 		}
-		version, openCalls, ok := t.EdgeLoads.DrainReport(t.queueState.liveEdges[i], function, victim.Name)
+		report := t.EdgeLoads.DrainReport(t.queueState.liveEdges[i], function, victim.Name)
 		return drain.Report{
-			Version: drain.Version{Epoch: version.GetEpoch(), Seq: version.GetSeq()}, OpenCalls: openCalls, HasReported: ok,
+			Version:   drain.Version{Epoch: report.GetVersion().GetEpoch(), Seq: report.GetVersion().GetSeq()},
+			OpenCalls: int(report.GetOpen()), Connections: int(report.GetConnections()), HasReported: report != nil,
 		}
 	}
 }

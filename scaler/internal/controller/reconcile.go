@@ -108,7 +108,7 @@ func (t *leaderTerm) reconcile(
 		switch action {
 		case drain.Publish:
 			st.drain.PublishedVersion = st.lastPublished.version
-			nextPassAt = earliestAfter(nextPassAt, t.drainDeadline(st), now)
+			nextPassAt = earliestAfter(nextPassAt, st.drainDeadline(), now)
 		case drain.RereadEdgeList:
 			// The list of live edges is part of the queue's state.
 			refreshQueueState = true
@@ -116,7 +116,7 @@ func (t *leaderTerm) reconcile(
 			t.logUnconfirmedStops(fn, st)
 			t.requestScaleDown(ctx, fn, st)
 		case drain.Wait:
-			nextPassAt = earliestAfter(nextPassAt, t.drainDeadline(st), now)
+			nextPassAt = earliestAfter(nextPassAt, st.drainDeadline(), now)
 			nextPassAt = earliestAfter(nextPassAt, t.planScaleUp(ctx, now, fn, st), now)
 		}
 		nextPassAt = earliestAfter(nextPassAt, t.startIdleChecks(ctx, now, fn, st), now)

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -18,6 +19,7 @@ type recordInputs struct {
 	depsBlockingCalls []string
 	requestedReplicas int
 	draining          []drain.Victim
+	closures          map[drain.Victim]drain.Closure
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
 	unavailableReasons     []string
@@ -50,7 +52,9 @@ func (t *leaderTerm) publishReplicaChanges() {
 func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
 	requestedReplicas := st.currentScale(f).DesiredReplicas
 	draining := st.stoppingReplicas
+	var closures map[drain.Victim]drain.Closure
 	if st.drain != nil {
+		closures = st.drain.Closures
 		draining = append(slices.Clone(draining), st.drain.Victims...)
 		// An edge repeats its wake request until the record shows that replicas are requested. Draining
 		// replicas must not count as requested, or the edges would stop asking and a new call would not
@@ -62,7 +66,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	}
 	inputs := recordInputs{
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
-		requestedReplicas: requestedReplicas, draining: draining,
+		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder,
 	}
@@ -74,6 +78,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
+		maps.Equal(st.lastPublished.closures, closures) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -85,6 +90,14 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	) bool {
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
+	for _, r := range newRecord.GetReplicas() {
+		switch closures[drain.Victim{Name: r.GetName(), Instance: r.GetInstance()}] {
+		case drain.CloseUpgraded:
+			r.Closure = max(r.GetClosure(), wire.Closure_CLOSURE_UPGRADED)
+		case drain.CloseAll:
+			r.Closure = wire.Closure_CLOSURE_ALL
+		}
+	}
 	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction

@@ -31,6 +31,9 @@ type Turn struct {
 	reevaluateAt     time.Time
 }
 
+// Yields reports whether the function must stop for another member of its group.
+func (t Turn) Yields() bool { return t.yieldsTo != "" }
+
 // withDependency returns t, the Turn of a function that depends on the member m, adjusted to m's Turn.
 func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	t.Holder = cmp.Or(t.Holder, memberTurn.Holder)

@@ -199,11 +199,11 @@ func TestDrainReports(t *testing.T) {
 		Function: "a", Draining: []*wire.DrainReport{{Replica: "a-1", Version: &wire.Version{Epoch: 1, Seq: 9}, Open: 2}},
 	}}})
 	edge := demand.Edge{Name: "e", Incarnation: "1"}
-	if version, open, ok := loads.DrainReport(edge, "a", "a-1"); !ok || open != 2 || version.GetSeq() != 9 {
-		t.Errorf("got %v, %d, %v", version, open, ok)
+	if report := loads.DrainReport(edge, "a", "a-1"); report.GetOpen() != 2 || report.GetVersion().GetSeq() != 9 {
+		t.Errorf("got %v", report)
 	}
 	for _, unreported := range [][2]string{{"a", "a-2"}, {"b", "a-1"}} {
-		if _, _, ok := loads.DrainReport(edge, unreported[0], unreported[1]); ok {
+		if loads.DrainReport(edge, unreported[0], unreported[1]) != nil {
 			t.Errorf("%v was never reported", unreported)
 		}
 	}

@@ -239,21 +239,20 @@ func (l *Loads) Edges() []EdgeStatus {
 	return statuses
 }
 
-// DrainReport returns an edge's report on a draining replica: the version of the function's record that the
-// edge has applied, and its open calls to the replica. ok is false if there is no such report.
-func (l *Loads) DrainReport(edge Edge, function, replica string) (version *wire.Version, stillOpen int, ok bool) {
+// DrainReport returns an edge's report on a draining replica, or nil if there is none. The caller must not modify it.
+func (l *Loads) DrainReport(edge Edge, function, replica string) *wire.DrainReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	state := l.edges[edge]
 	if state == nil || state.functions[function] == nil {
-		return nil, 0, false
+		return nil
 	}
 	for _, report := range state.functions[function].load.GetDraining() {
 		if report.GetReplica() == replica {
-			return report.GetVersion(), int(report.GetOpen()), true
+			return report
 		}
 	}
-	return nil, 0, false
+	return nil
 }
 
 // OpenCallsByReplica returns the open calls on each replica of a function, summed over the edges' last reports.

@@ -61,12 +61,18 @@ type Drain struct {
 	// afterwards. Both are valid when Step returns Stop.
 	Stoppable         []Victim
 	RemainingReplicas int
+	// Closures has the victims whose connections the edges must close. It is published with them.
+	Closures     map[Victim]Closure
+	closingSince time.Time // when a victim last got CloseAll
+	// NextStepAt is when the passing of time alone may change the result of Step, or zero.
+	NextStepAt time.Time
 }
 
 // Report is one edge's report on one victim.
 type Report struct {
 	Version     Version // of the record that the edge has applied
 	OpenCalls   int
+	Connections int  // upgraded and TCP connections among OpenCalls
 	HasReported bool // false if the edge has not reported
 }
 
@@ -84,14 +90,14 @@ type Input struct {
 	// each stops as soon as it is idle.
 	StopAllAtOnce bool
 	// NeedsIdleCheck is true if a victim may stop only after passing an idle check that began after its last call
-	// ended. Timeout does not limit that wait.
+	// ended. Limits do not apply to that wait.
 	NeedsIdleCheck bool
 	// AwaitsCallbacks is true if async calls that await their callback count as open calls on every victim.
 	AwaitsCallbacks bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
-	// Timeout is how long to wait for open calls before stopping victims anyway. Zero means no limit.
-	Timeout time.Duration
+	// Limits say how long to wait for open calls.
+	Limits Limits
 	// MeanCallDuration is the mean duration of a call, or 0 if unknown.
 	MeanCallDuration time.Duration
 	LiveEdges        []string // names of the live edges
@@ -121,7 +127,10 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d == nil && in.ScaleDownBlocker != "" {
 		return nil, Wait, in.ScaleDownBlocker
 	}
-	next := &Drain{StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{}}
+	next := &Drain{
+		StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{},
+		Closures: map[Victim]Closure{},
+	}
 	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
 		next.StartedAt = d.StartedAt
@@ -145,12 +154,14 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d != nil && slices.Equal(next.Victims, earlierVictims) {
 		next.PublishedVersion = d.PublishedVersion
 	}
+	timedOut := in.Limits.Calls > 0 && next.hasPassed(next.StartedAt.Add(in.Limits.Calls), in.Now)
+	next.closeOverdueUpgrades(d, in)
 	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable
 	}) {
 		return next, Publish, "the function table to be published"
 	}
-	waitingFor, edgeListIsFresh := next.findStoppable(d, in)
+	waitingFor, edgeListIsFresh := next.findStoppable(d, in, timedOut)
 	switch {
 	case waitingFor != "" && (in.StopAllAtOnce || len(next.IdleSince) == 0):
 		return next, Wait, waitingFor
@@ -161,6 +172,9 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
 		if blocker := next.wrongReplicaBlocker(in); blocker != "" {
 			return next, Wait, blocker
+		}
+		if next.closeBeforeStop(in) {
+			return next, Wait, "the edges to close WebSockets and TCP connections"
 		}
 		return next, Stop, waitingFor
 	}
@@ -186,9 +200,8 @@ func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 // findStoppable sets d.Stoppable, d.IdleSince and d.RemainingReplicas, given the drain's previous state.
 // waitingFor describes what the first busy victim is waiting for. edgeListIsFresh is false if the live edges
 // must be reread before some victim may stop.
-func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edgeListIsFresh bool) {
+func (d *Drain) findStoppable(previous *Drain, in Input, timedOut bool) (waitingFor string, edgeListIsFresh bool) {
 	edgeListIsFresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.StartedAt)
-	timedOut := in.Timeout > 0 && !in.Now.Before(d.StartedAt.Add(in.Timeout))
 	sorted := slices.Clone(d.Victims)
 	if in.StopsByOrdinal {
 		slices.SortFunc(sorted, ByOrdinalDescending)

@@ -148,6 +148,8 @@ type Replica struct {
 	FailsToStart bool
 	// HasEnded is true for a replica that is still listed although all its processes have exited permanently.
 	HasEnded bool
+	// AwaitsDisconnect is true for a terminating replica whose stop signal waits for the edges to close its connections.
+	AwaitsDisconnect bool
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.

@@ -73,6 +73,9 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 	if w := r.Worker; w != nil {
 		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}
 	}
+	if r.AwaitsDisconnect {
+		replica.Closure = wire.Closure_CLOSURE_ALL
+	}
 	replica.Probe, replica.Startup = selectProbes(spec, r)
 	switch r.Phase {
 	case orchestrator.Ready:

@@ -11,7 +11,7 @@ import (
 )
 
 // restartDrainTimeout is how long Restart lets open requests finish. It is short, because a developer is
-// waiting, and an event stream or a WebSocket would never finish.
+// waiting, and an event stream would never finish.
 const restartDrainTimeout = time.Second
 
 // Restart replaces all replicas of a function, including those that are waiting after a crash.
@@ -30,6 +30,7 @@ func (f *Fleet) Restart(name string) error {
 	}
 	for _, r := range w.activeReplicas() {
 		r.drainTimeout = restartDrainTimeout
+		r.status.AwaitsDisconnect = true
 		r.requestStop()
 	}
 	// The replacements start only when the old replicas have exited.

@@ -223,6 +223,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	switch {
 	case src.State == wire.LocalStopping:
 		replica.Phase = orchestrator.TerminatingOrFailed
+		replica.AwaitsDisconnect = src.AwaitsDisconnect
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
 	case src.State == wire.LocalBackoff || !hasAddress && src.State != wire.LocalReady:
