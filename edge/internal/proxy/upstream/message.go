@@ -277,7 +277,8 @@ func (c *Conn) readWithNetHTTP(request *http.Request) (*http.Response, error) {
 	}
 	details.Restore(resp.Header)
 	if len(resp.TransferEncoding) > 0 && resp.Body != http.NoBody {
-		resp.Body = &chunkedBody{reader: c.reader, response: resp}
+		c.chunkedBody = chunkedBody{reader: c.reader, response: resp}
+		resp.Body = &c.chunkedBody
 	}
 	return resp, nil
 }
@@ -313,6 +314,7 @@ func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
 		detachedReaders.Put(c.reader)
 	}
 	c.rawSocket, c.parser = nil, http1.ResponseParser{}
+	c.chunkedBody = chunkedBody{}
 	c.reader = nil // keeping the buffer would double the memory of an idle tunnel
 	return c.Conn, buffered
 }

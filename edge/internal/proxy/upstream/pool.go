@@ -264,6 +264,7 @@ type Conn struct {
 	trailer         http.Header // trailers of the last request
 	encoder         Encoder
 	parser          http1.ResponseParser
+	chunkedBody     chunkedBody // of the last chunked response; kept here to save an allocation
 }
 
 // detachedReaders holds the readers of detached connections for new ones. When many tunnels open at once, their
@@ -304,6 +305,7 @@ func (c *Conn) Release(resp *http.Response) {
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
 	case c.IsReusable(resp):
 		c.wasReused = true
+		c.chunkedBody = chunkedBody{}
 		if c.reader.Size() > readBufferSize { // see growReader
 			c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
 		}
