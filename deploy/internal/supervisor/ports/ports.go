@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -139,18 +138,6 @@ func stackPortRange() (low, high int) {
 		}
 	}
 	return max(10000, high-12000), high
-}
-
-// isFree reports whether the port can be bound both on loopback and on all addresses.
-func isFree(port int) bool {
-	for _, ip := range []net.IP{nil, net.IPv4(127, 0, 0, 1)} {
-		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
-		if err != nil {
-			return false
-		}
-		_ = l.Close()
-	}
-	return true
 }
 
 func readAssignments(path string) (Assignments, error) {

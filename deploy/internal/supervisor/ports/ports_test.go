@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // avoidNone is a filter for AssignPorts that excludes no port.
@@ -24,6 +27,30 @@ func mustReserveBlock(t *testing.T, name string) *Block {
 	}
 	t.Cleanup(func() { _ = block.Release() })
 	return block
+}
+
+// A child process holds copies of its parent's sockets until it has started its program.
+func TestPortStaysFreeWhileProcessesStart(t *testing.T) {
+	t.Parallel()
+	_, portText, _ := net.SplitHostPort(testkit.FreeAddresses(t, 1)[0])
+	port, _ := strconv.Atoi(portText)
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 200 && err == nil; i++ {
+			err = exec.Command("true").Run()
+		}
+		done <- err
+	}()
+	busyCount := 0
+	for len(done) == 0 {
+		if !isFree(port) {
+			busyCount++
+		}
+	}
+	if err := <-done; err != nil || busyCount > 0 {
+		t.Errorf("the free port counted as busy %d times (%v)", busyCount, err)
+	}
 }
 
 func TestRunningStacksGetDifferentBlocks(t *testing.T) {
