@@ -145,7 +145,7 @@ func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 			t.Errorf("%s%s: %d, want %d", tc.host, tc.path, resp.StatusCode, tc.status)
 			continue
 		}
-		if err := cluster.Poll(t.Context(), 20*time.Second, func() error {
+		if err := cluster.Await(t.Context(), 20*time.Second, func() error {
 			if !fx.apps[tc.function].hasReceived(tc.wantLoggedRequestLine, "> body of 5, <nil>") {
 				return errors.New("request not received")
 			}

@@ -124,7 +124,7 @@ func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 					receivedHeaders[routeIndex] = []string{fmt.Sprint("refused with ", statuses[i][routeIndex])}
 					continue
 				}
-				if err := cluster.Poll(t.Context(), 30*time.Second, func() (err error) {
+				if err := cluster.Await(t.Context(), 30*time.Second, func() (err error) {
 					receivedHeaders[routeIndex], err = fx.apps["app"].recordedHeader(caseID(i, routeIndex), ignoredHeaders)
 					return err
 				}); err != nil {

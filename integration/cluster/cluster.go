@@ -363,18 +363,26 @@ func (c *Cluster) Kill(name string) {
 	})
 }
 
-// Eventually polls check until it returns nil, and fails the test if that takes longer than timeout.
-// description names the awaited condition in the failure message.
+// Eventually polls check until it returns nil, and fails the test if that takes longer than
+// testkit.Stretch(timeout). description names the awaited condition in the failure message.
 func (c *Cluster) Eventually(timeout time.Duration, description string, check func() error) {
 	c.t.Helper()
-	if err := Poll(c.t.Context(), timeout, check); err != nil {
+	if err := Await(c.t.Context(), timeout, check); err != nil {
 		c.t.Fatalf("%s did not hold within %v: %v", description, timeout, err)
 	}
 }
 
+// pollInterval suits real processes.
+const pollInterval = 20 * time.Millisecond
+
 // Poll is testkit.Poll at an interval that suits real processes.
 func Poll(ctx context.Context, timeout time.Duration, check func() error) error {
-	return testkit.Poll(ctx, timeout, 20*time.Millisecond, check)
+	return testkit.Poll(ctx, timeout, pollInterval, check)
+}
+
+// Await is testkit.Await at an interval that suits real processes.
+func Await(ctx context.Context, timeout time.Duration, check func() error) error {
+	return testkit.Await(ctx, timeout, pollInterval, check)
 }
 
 // checkRaces fails the test if the race detector wrote a report for any program.

@@ -218,7 +218,7 @@ func (s *stack) createFunction(t *testing.T, name string, editSpec func(*contain
 // eventually polls a condition until it holds.
 func eventually(t *testing.T, description string, check func() error) {
 	t.Helper()
-	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
+	if err := cluster.Await(t.Context(), waitTimeout, check); err != nil {
 		t.Fatalf("%s did not hold within %v: %v", description, waitTimeout, err)
 	}
 }

@@ -155,7 +155,7 @@ func floodStream(s harness.StreamClient, publishers, count, size int) {
 			defer conn.Close()
 			responses := bufio.NewReader(conn)
 			for err == nil && taken.Add(1) <= int64(count) {
-				err = cluster.Poll(s.T.Context(), harness.StreamTimeout, func() error {
+				err = cluster.Await(s.T.Context(), harness.StreamTimeout, func() error {
 					return sendRawPublish(conn, responses, request)
 				})
 			}

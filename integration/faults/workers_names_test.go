@@ -17,7 +17,7 @@ import (
 
 // registerAndDisconnect registers a worker name and disconnects immediately.
 func registerAndDisconnect(w harness.WorkerCluster, url, name string) error {
-	return cluster.Poll(w.T.Context(), harness.WorkerTimeout, func() error {
+	return cluster.Await(w.T.Context(), harness.WorkerTimeout, func() error {
 		conn, response, err := websocket.DefaultDialer.DialContext(w.T.Context(), url, nil)
 		if err != nil {
 			return fmt.Errorf("dialing for %s: %w", name, err)

@@ -283,7 +283,7 @@ func (u *Up) WaitUntilAsleep(timeout time.Duration) {
 // waitUntil polls condition and reports whether it became true within the timeout. It ignores the test's
 // context, so that cleanup functions can use it.
 func waitUntil(timeout time.Duration, condition func() bool) bool {
-	err := testkit.Poll(context.Background(), timeout, pollInterval, func() error {
+	err := testkit.Await(context.Background(), timeout, pollInterval, func() error {
 		if !condition() {
 			return errors.New("condition not met")
 		}

@@ -178,7 +178,7 @@ func startNginx(t *testing.T, upstreamURL string) string {
 		t.Fatal(err)
 	}
 	proxies.Start(t, binary, "-c", file, "-p", dir)
-	err := cluster.Poll(t.Context(), 20*time.Second, func() error {
+	err := cluster.Await(t.Context(), 20*time.Second, func() error {
 		conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 		if err == nil {
 			err = conn.Close()

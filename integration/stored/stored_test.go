@@ -170,7 +170,7 @@ func (s *stack) verifyDelivery(index fixtureIndex) {
 				s.t.Errorf("calling back for %s: %d %s", id, status, body)
 			}
 		case call.AwaitsDelivery || call.Function == fnReturns400:
-			err := cluster.Poll(s.t.Context(), 20*time.Second, func() error {
+			err := cluster.Await(s.t.Context(), 20*time.Second, func() error {
 				if got := s.functions.lastRequest(id); got != call.request {
 					return fmt.Errorf("the function got %+v", got)
 				}

@@ -181,7 +181,7 @@ func (ta tab) focusElement(selector string) {
 // expressions with side effects.
 func (ta tab) waitFor(description, expression string) {
 	ta.t.Helper()
-	if err := cluster.Poll(ta.ctx, waitTimeout, ta.jsCheck(expression)); err != nil {
+	if err := cluster.Await(ta.ctx, waitTimeout, ta.jsCheck(expression)); err != nil {
 		ta.t.Fatalf("%s: %v\n%s", description, err, ta.visibleText())
 	}
 }

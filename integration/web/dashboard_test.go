@@ -156,7 +156,7 @@ func measureDisplayLag(p tab, what string, api func() error, page string) time.D
 	p.t.Helper()
 	apiTime := make(chan time.Time, 1)
 	go func() {
-		if err := cluster.Poll(p.ctx, waitTimeout, api); err != nil {
+		if err := cluster.Await(p.ctx, waitTimeout, api); err != nil {
 			p.t.Errorf("%s: the API: %v", what, err)
 		}
 		apiTime <- time.Now()

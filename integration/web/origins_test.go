@@ -177,7 +177,7 @@ func TestUpKeepsCORSOfVite(t *testing.T) {
 	}
 	stack := runSlimFaasUp(t, dir)
 	var port []string
-	err := cluster.Poll(t.Context(), waitTimeout, func() error {
+	err := cluster.Await(t.Context(), waitTimeout, func() error {
 		port = viteAddress.FindStringSubmatch(stack.Output())
 		if port == nil {
 			return fmt.Errorf("no address of Vite in:\n%s", stack.Output())

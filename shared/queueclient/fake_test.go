@@ -352,7 +352,7 @@ func TestMain(m *testing.M) {
 		return slices.Sorted(maps.Keys(found))
 	}
 	if code == 0 {
-		err := testkit.Poll(context.Background(), 5*time.Second, 10*time.Millisecond, func() error {
+		err := testkit.Await(context.Background(), 5*time.Second, 10*time.Millisecond, func() error {
 			if stacks := leakedStacks(); len(stacks) > 0 {
 				return fmt.Errorf("leaked goroutines:\n%s", strings.Join(stacks, "\n\n"))
 			}

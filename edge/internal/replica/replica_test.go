@@ -344,7 +344,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 	}
 	for seq := uint64(2); seq < 400; seq += 2 {
 		s.Apply(newRecord(1, seq, newReplica(1, draining), newReplica(2, ready)), defaultSpec())
-		err := testkit.Poll(t.Context(), 5*time.Second, 0, func() error {
+		err := testkit.Await(t.Context(), 5*time.Second, 0, func() error {
 			if n := openCallsOnDrainingReplicas(f)["fn-fib-1"]; n != 0 {
 				return fmt.Errorf("%d calls are open", n)
 			}

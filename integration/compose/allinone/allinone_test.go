@@ -74,7 +74,7 @@ func startContainer(t *testing.T, name string, args ...string) {
 func eventually(t *testing.T, description string, check func() error) time.Duration {
 	t.Helper()
 	startedAt := time.Now()
-	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
+	if err := cluster.Await(t.Context(), waitTimeout, check); err != nil {
 		t.Fatalf("%s did not hold within %v: %v", description, waitTimeout, err)
 	}
 	return time.Since(startedAt).Round(time.Millisecond)

@@ -136,7 +136,7 @@ func (c *cluster) writeSecrets() {
 
 func (c *cluster) eventually(description string, condition func() bool) {
 	c.t.Helper()
-	err := testkit.Poll(c.t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
+	err := testkit.Await(c.t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
 		if !condition() {
 			return errors.New("condition not met")
 		}
