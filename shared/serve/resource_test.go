@@ -31,7 +31,14 @@ func TestConnResourceEndsWithItsConnection(t *testing.T) {
 			}
 		})}, time.Second)
 		get := func(client *http.Client, path string) *countingCloser {
-			resp, err := client.Get(url + path)
+			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if path == "/hijack" { // only an upgrade can be hijacked on the fast path
+				request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"test"}}
+			}
+			resp, err := client.Do(request)
 			if err != nil {
 				t.Fatal(err)
 			}
