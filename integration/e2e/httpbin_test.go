@@ -237,7 +237,7 @@ var (
 	timestampPattern   = regexp.MustCompile(`"timestamp":\d+`)
 	expiresPattern     = regexp.MustCompile(`Expires=[^;]*`)
 	hostPattern        = regexp.MustCompile(`http://(127\.0\.0\.1|localhost):\d+`)
-	proxyHeaderPattern = regexp.MustCompile(`^(Host|X-Forwarded-.*|Content-Length|Transfer-Encoding)$`)
+	proxyHeaderPattern = regexp.MustCompile(`^(Host|X-Forwarded-.*|Slimfaas-Hops|Content-Length|Transfer-Encoding)$`)
 )
 
 // normalizeBody removes what depends on the route of the request: hosts, the caller's address and forwarding
