@@ -17,7 +17,12 @@ func (s *stack) exerciseStreams() {
 	s.expect(200, "GET "+stream+"/messages?limit=1")
 	s.expect(200, "GET "+message)
 	s.expect(200, "GET "+message+"/body")
-	s.expect(200, "HEAD "+message+"/body")
+	for _, path := range []string{
+		"/data/streams", stream, stream + "/metadata", stream + "/messages", stream + "/functions", subscription,
+		message, message + "/body",
+	} {
+		s.expect(200, "HEAD "+path)
+	}
 	s.expect(206, "GET "+message+"/body", "Range: bytes=1-2")
 	s.expect(416, "GET "+message+"/body", "Range: bytes=100-")
 	s.expect(200, "GET "+stream+"/functions")
