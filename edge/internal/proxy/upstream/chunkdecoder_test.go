@@ -32,9 +32,6 @@ func FuzzChunkDecoder(f *testing.F) {
 	}
 	blanksBeforeExtension := regexp.MustCompile(`[[:xdigit:]][ \t]+;`)
 	f.Fuzz(func(t *testing.T, body []byte, pieceSize uint16) {
-		if blanksBeforeExtension.Match(body) {
-			t.Skip("net/http rejects this, against RFC 9112")
-		}
 		const header = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 		reader := bufio.NewReaderSize(io.MultiReader(strings.NewReader(header), bytes.NewReader(body)), readBufferSize)
 		resp, err := http.ReadResponse(reader, nil)
@@ -53,6 +50,10 @@ func FuzzChunkDecoder(f *testing.F) {
 			if err != nil {
 				break
 			}
+		}
+		// RFC 9112 allows blanks before a chunk extension. net/http stops there, so only what it has read can be compared.
+		if wantErr != nil && blanksBeforeExtension.Match(body) && bytes.HasPrefix(got, want) {
+			return
 		}
 		if !bytes.Equal(got, want) || decoder.IsDone() != (wantErr == nil) {
 			t.Fatalf("%.200q: %.200q, done %v, %v; net/http: %.200q, %v", body, got, decoder.IsDone(), err, want, wantErr)
