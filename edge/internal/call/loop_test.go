@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
@@ -42,8 +43,10 @@ func TestProxyLoopGets508(t *testing.T) {
 				defer transport.CloseIdleConnections()
 				function := httptest.NewUnstartedServer(nil)
 				t.Cleanup(function.Close)
-				e := edgetest.Start(t, edgetest.Config{FastPath: useFastPath}, function.Listener.Addr().String())
-				e.Calls.UpgradeSlots = quota.NewPool("upgraded connections", 100, quota.Rule{Percent: 100})
+				config := edgetest.Config{FastPath: useFastPath, ConfigureCalls: func(calls *call.Handler) {
+					calls.UpgradeSlots = quota.NewPool("upgraded connections", 100, quota.Rule{Percent: 100})
+				}}
+				e := edgetest.Start(t, config, function.Listener.Addr().String())
 				var passes atomic.Int32
 				function.Config.Handler = &httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) {
 					r.Out.URL.Scheme = "http"

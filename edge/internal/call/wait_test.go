@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -23,7 +24,12 @@ func startSleepingApp(t *testing.T, useFastPath bool, spec *function.Specificati
 		io.WriteString(w, r.Header.Get("Prefer"))
 	}))
 	t.Cleanup(app.Close)
-	e = edgetest.Start(t, edgetest.Config{FastPath: useFastPath}, app.Listener.Addr().String())
+	config := edgetest.Config{FastPath: useFastPath, ConfigureCalls: func(calls *call.Handler) {
+		calls.EnqueueAsync = func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+			w.WriteHeader(http.StatusAccepted)
+		}
+	}}
+	e = edgetest.Start(t, config, app.Listener.Addr().String())
 	e.Functions.Apply(&wire.FunctionRecord{Name: "app", Version: &wire.Version{Epoch: 1, Seq: 2}}, spec)
 	return e, func() {
 		e.Functions.Apply(&wire.FunctionRecord{
@@ -53,9 +59,6 @@ func TestForwardPreferLeavesHeaderToSleepingFunction(t *testing.T) {
 			t.Run(fmt.Sprint(prefer, ", fast path ", useFastPath), func(t *testing.T) {
 				t.Parallel()
 				e, wake := startSleepingApp(t, useFastPath, &function.Specification{ForwardPrefer: true})
-				e.Calls.EnqueueAsync = func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
-					w.WriteHeader(http.StatusAccepted)
-				}
 				result := make(chan string, 1)
 				go func() { result <- getApp(e, http.Header{"Prefer": {prefer}}) }()
 				f, _ := e.Functions.Get("app")

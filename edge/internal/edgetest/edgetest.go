@@ -46,8 +46,9 @@ type Edge struct {
 type Config struct {
 	// FastPath enables the edge's own HTTP/1 parser for simple requests (EDGE_FAST_LANE), and the event loop.
 	FastPath bool
-	// ConfigureAPI and ConfigureServer, if not nil, modify the default options.
+	// ConfigureAPI, ConfigureCalls and ConfigureServer, if not nil, modify the default options.
 	ConfigureAPI    func(*httpapi.Options)
+	ConfigureCalls  func(*call.Handler)
 	ConfigureServer func(*serve.Options)
 	// BusyThreshold is the fraction of time that an event loop may spend working before another loop is
 	// started. Zero means the default.
@@ -84,6 +85,9 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	api := httpapi.New(apiOptions)
 	callHandler := &call.Handler{
 		Waker: waker, Forwarder: proxy.New(pool, log), UpgradeSlots: quota.NewPool("upgraded connections", 10, quotaRule),
+	}
+	if config.ConfigureCalls != nil {
+		config.ConfigureCalls(callHandler)
 	}
 	e.API, e.Calls = api, callHandler
 	api.HandleSync(callHandler.Serve)
