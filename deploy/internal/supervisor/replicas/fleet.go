@@ -89,6 +89,7 @@ type replica struct {
 	process         *process.Process // the most recently started process
 	includeInStatus bool             // list it in the workload's status; set once a start was attempted
 	stopping        bool
+	isForwarded     bool // its port belongs to a process outside its tree, such as a container engine
 
 	// loggedProblem is the last startup problem that was logged. Only the replica's goroutine uses it.
 	loggedProblem string

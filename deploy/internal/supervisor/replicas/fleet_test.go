@@ -545,6 +545,11 @@ func TestPortForwarderIsAcceptedUnlessItIsAnotherFunction(t *testing.T) {
 		t.Errorf("it is called at %+v, and listens on %s", replica, port)
 	}
 	forwarded.waitFor("ready through the proxy socket", exactlyReady("0"))
+	for _, source := range forwarded.fleet.UsageSources(t.Context()) {
+		if _, err := source.Read(t.Context()); source.Function != "" && !errors.Is(err, errors.ErrUnsupported) {
+			t.Errorf("the client's usage is reported as the server's: %v", err)
+		}
+	}
 	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && w.Replicas[0].Detail != ""
 	})

@@ -42,6 +42,7 @@ type monitor struct {
 	host             string // the host at which the edges (the proxies) reach the process
 	port             int    // 0 until the process listens
 	portReason       string // explains to the user why the port differs from $PORT
+	isForwarded      bool   // the socket at that address is a forwarder's; see findForwarderSocket
 	addressPublished bool
 
 	// These are set only for a process that the fleet started, and not for a debugUrl.
@@ -222,6 +223,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 // listens on the same address.
 func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err error) {
 	host, port = socket.DialHost(), socket.Port
+	m.isForwarded = slices.Contains(m.foreignSockets, socket)
 	if host == m.host && port == m.port {
 		return host, port, nil
 	}
@@ -275,8 +277,10 @@ func (m *monitor) mayBeTooBusy(now time.Time) bool {
 }
 
 // fillAddress copies the address and health check into the published state, and marks them as published.
+// Fleet.mu must be held.
 func (m *monitor) fillAddress(status *wire.LocalReplica) {
 	m.addressPublished = true
+	m.replica.isForwarded = m.isForwarded
 	status.Host = m.host
 	status.Port = m.port
 	status.PortReason = m.portReason

@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strconv"
 	"strings"
@@ -29,7 +30,11 @@ func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	for name, w := range f.workloads {
 		for _, r := range w.replicas {
 			if r.process != nil && (r.status.State == wire.LocalReady || r.status.State == wire.LocalNotReady) {
-				sources = append(sources, newUsageSource(r.status.Instance, name, r.process.Usage))
+				readUsage := r.process.Usage
+				if r.isForwarded { // the usage of a client such as `docker run` would make a busy server look idle
+					readUsage = func() (int64, time.Duration, error) { return 0, 0, errors.ErrUnsupported }
+				}
+				sources = append(sources, newUsageSource(r.status.Instance, name, readUsage))
 			}
 		}
 	}
