@@ -150,3 +150,37 @@ func TestWatchClosesWebSockets(t *testing.T) {
 		t.Errorf("the edge did not close the WebSocket:\n%s", up.Output())
 	}
 }
+
+// signalApp responds with its name and PID, and logs the signal that stops it.
+const signalApp = `const name = process.argv[2]
+require('node:http').createServer((req, res) => res.end(name + ' ' + process.pid)).listen(process.env.PORT)
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { console.log(name, 'got', signal); process.exit() })
+`
+
+func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
+	requirePrograms(t, "node")
+	dir := writeApp(t, "shop", map[string]string{"app.js": signalApp, "slimfaas.local.yaml": `functions:
+  db: {command: node app.js db, watch: false, annotations: {SlimFaas/ReplicasMin: "1"}}
+  web: {command: node app.js web, shutdown: {signal: SIGINT}, annotations: {SlimFaas/DependsOn: db}}
+`})
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	_, port, _ := strings.Cut(strings.TrimPrefix(up.URL, "http://"), ":")
+	call := func(name string) string {
+		status, body, err := get(t.Context(), "http://"+name+".localhost:"+port+"/")
+		if status != http.StatusOK {
+			t.Fatalf("%s: %d %s %v\n%s", name, status, body, err, up.Output())
+		}
+		return body
+	}
+	web := call("web")
+	db := call("db")
+	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(signalApp+"// saved\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if !waitUntil(waitTimeout, func() bool { return strings.Contains(up.Output(), "web got SIGINT") }) || call("web") == web {
+		t.Fatalf("web was not restarted with its signal:\n%s", up.Output())
+	}
+	if call("db") != db || strings.Contains(up.Output(), "restarting db") {
+		t.Errorf("db was restarted:\n%s", up.Output())
+	}
+}

@@ -47,6 +47,7 @@ var (
 			"Private"),
 		"healthcheck healthpath readiness readinessprobe probe": "use health: {path: /health} or health: {tcp: true}",
 		"startuptimeout startuptimeoutseconds starttimeout":     "use health: {startupTimeoutSeconds: 120}",
+		"stopsignal killsignal signal":                          "use shutdown: {signal: SIGINT}",
 		"restart restartpolicy": "a function that crashes is always restarted; " +
 			"only processes have a restartPolicy",
 		"schedule schedules cron": "use the annotation " + function.AnnotationSchedule +

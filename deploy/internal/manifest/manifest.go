@@ -96,6 +96,8 @@ type Function struct {
 	// default, which guesses that the function serves /health.
 	Guessed  bool     `json:"Guessed"`
 	Shutdown Shutdown `json:"Shutdown"`
+	// SkipsWatch is true if `slimfaas up --watch` must not restart the function.
+	SkipsWatch bool `json:"SkipsWatch,omitempty"`
 	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
 	// were when the manifest was read, with EnvironmentOverrides on top. LoadEnvironment returns the current ones.
 	EnvironmentFile string `json:"EnvironmentFile,omitempty"`
@@ -119,11 +121,12 @@ func (f Function) MaxReplicas() int {
 	return max(f.Spec.ReplicasAtStart, f.Spec.ReplicasMin, 1)
 }
 
-// Shutdown configures how a replica is stopped: a POST to Path if it is set, then SIGTERM, and SIGKILL after
+// Shutdown configures how a replica is stopped: a POST to Path if it is set, then Signal, and SIGKILL after
 // Timeout.
 type Shutdown struct {
 	Path    string        `json:"Path"` // empty: no POST
 	Timeout time.Duration `json:"Timeout"`
+	Signal  string        `json:"Signal,omitempty"` // a name such as SIGINT; empty: SIGTERM
 }
 
 // Job is a job of the manifest: a command that runs to completion on request.

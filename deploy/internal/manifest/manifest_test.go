@@ -51,7 +51,7 @@ func TestDefaults(t *testing.T) {
 	}
 	f := m.Functions[0]
 	// By default there is no shutdown hook path, and SIGKILL follows SIGTERM after 5 s.
-	if !reflect.DeepEqual(f.Health, function.DefaultHealth()) || f.Shutdown != (Shutdown{"", 5 * time.Second}) {
+	if !reflect.DeepEqual(f.Health, function.DefaultHealth()) || f.Shutdown != (Shutdown{Timeout: 5 * time.Second}) {
 		t.Errorf("health %+v, shutdown %+v", f.Health, f.Shutdown)
 	}
 	if f.Dir != m.Dir || f.Spec.TimeoutSecondBeforeSetReplicasMin != 300 || f.MaxReplicas() != 1 {
@@ -140,7 +140,7 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 		{"unknown key", "clusters: {}\n" + minimalManifest, "a.yaml:1: clusters: unknown key"},
 		{"misspelled key gets a hint", "functions:\n  hello:\n    comand: [x]\n",
 			"a.yaml:3: functions.hello.comand: unknown key; valid keys: annotations, command, debugUrl, environment, " +
-				"environmentFile, health, shutdown, workingDirectory (did you mean command?)"},
+				"environmentFile, health, shutdown, watch, workingDirectory (did you mean command?)"},
 		{"duplicate key", "name: a\nname: b\n", "a.yaml:2: name: duplicate key, first defined on line 1"},
 		{"duplicate key in different case", "cluster:\n  nodes: 1\n  Nodes: 3\n", "a.yaml:3: cluster.nodes: duplicate key"},
 		{"duplicate annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n",

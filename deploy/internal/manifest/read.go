@@ -169,13 +169,7 @@ func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	c.Edges = b.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
 	c.Scalers = b.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
 	c.EntrypointPort = b.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypointPort)
-	if v := n.get("tls"); v != nil {
-		var err error
-		c.TLS, err = strconv.ParseBool(strings.ToLower(v.text))
-		if err != nil {
-			b.addProblem(v, "cluster.tls", "must be true or false, found %s", v.displayValue())
-		}
-	}
+	c.TLS = b.readBool(n.get("tls"), "cluster.tls", c.TLS)
 	if dashboardPort := n.get("pagePort"); dashboardPort != nil {
 		c.PagePort = b.readPort(dashboardPort, "cluster.pagePort", 0)
 	}
@@ -242,18 +236,10 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	} else if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that you start yourself)")
 	}
-	shutdownNode := n.get("shutdown")
-	// The default timeout is 5 seconds.
-	out.Shutdown.Timeout = b.readSecondsAsDuration(shutdownNode.get("timeoutSeconds"),
-		keyPath+".shutdown.timeoutSeconds", 5)
-	if shutdownNode != nil {
-		out.Shutdown.Path = b.readURLPath(shutdownNode.get("path"), keyPath+".shutdown.path", "/shutdown")
-	}
 	spec, problems := function.Parse(f.key, out.Annotations)
 	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
-	if spec.TCPOnly && shutdownNode.get("path") == nil {
-		out.Shutdown.Path = "" // the server does not speak HTTP
-	}
+	out.Shutdown = b.readShutdown(n.get("shutdown"), keyPath+".shutdown", spec.TCPOnly)
+	out.SkipsWatch = !b.readBool(n.get("watch"), keyPath+".watch", true)
 	out.HealthCommand = b.readHealthCommand(n, keyPath+".health")
 	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
 	for _, p := range problems {
@@ -495,6 +481,17 @@ func (b *manifestBuilder) readInt(n *node, keyPath string, fallback, minValue, m
 }
 
 // readPort reads a TCP port. It returns fallback if n is nil or invalid.
+func (b *manifestBuilder) readBool(n *node, keyPath string, fallback bool) bool {
+	if n == nil {
+		return fallback
+	}
+	value, err := strconv.ParseBool(strings.ToLower(n.text))
+	if err != nil {
+		b.addProblem(n, keyPath, "must be true or false, found %s", n.displayValue())
+	}
+	return value
+}
+
 func (b *manifestBuilder) readPort(n *node, keyPath string, fallback int) int {
 	return b.readInt(n, keyPath, fallback, 1, 65535)
 }

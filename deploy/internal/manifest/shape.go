@@ -75,7 +75,8 @@ var root = object(map[string]*shape{
 			"successThreshold": stringValue, "periodSeconds": stringValue, "timeoutSeconds": stringValue,
 			"startupTimeoutSeconds": stringValue,
 		}),
-		"shutdown": object(map[string]*shape{"path": stringValue, "timeoutSeconds": stringValue}),
+		"shutdown": object(map[string]*shape{"path": stringValue, "signal": stringValue, "timeoutSeconds": stringValue}),
+		"watch":    stringValue,
 	}).withHints(functionHints)),
 	"jobs": each(object(map[string]*shape{
 		"command": stringOrList, "workingDirectory": stringValue, "annotations": stringMap,

@@ -119,7 +119,7 @@ sections:
       - name: functions.NAME.shutdown
         type: mapping
         unset: SIGTERM, and SIGKILL after 5 seconds
-        description: How a replica is stopped. If this key is present, SlimFaas sends a POST to `shutdown.path` before SIGTERM.
+        description: How a replica is stopped. If this key is present and sets more than `signal`, SlimFaas sends a POST to `shutdown.path` before the signal.
       - name: functions.NAME.shutdown.path
         type: path
         default: /shutdown
@@ -128,6 +128,14 @@ sections:
         type: duration
         default: "5"
         description: The grace period before SIGKILL.
+      - name: functions.NAME.shutdown.signal
+        values: ["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH"]
+        unset: SIGTERM
+        description: The signal that asks a replica to exit. With SIGINT, PostgreSQL disconnects its clients instead of waiting for them.
+      - name: functions.NAME.watch
+        type: boolean
+        default: "true"
+        description: Whether `slimfaas up --watch` restarts the function when a file changes. Turn it off for a database.
 
   - title: Jobs
     intro: |

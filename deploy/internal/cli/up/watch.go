@@ -44,7 +44,7 @@ func (s *session) watchTargets() map[string][]watchTarget {
 	for _, f := range s.app.manifest.Functions {
 		// A function with a DebugURL is started by the user, for example in a debugger, so it cannot be
 		// restarted.
-		if name := s.assignedName(f.Name); f.DebugURL == "" {
+		if name := s.assignedName(f.Name); f.DebugURL == "" && !f.SkipsWatch {
 			target := watchTarget{name: name, restartRequest: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
 			byDir[f.Dir] = append(byDir[f.Dir], target)
 		}

@@ -10,6 +10,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -87,7 +88,9 @@ type Spec struct {
 	// Owner names the function, process or job in notices, the warnings shown to the user. It is empty for
 	// SlimFaas' own programs.
 	Owner notice.Owner
-	// GracePeriod is the time between SIGTERM and SIGKILL, for the process and all of its descendants.
+	// StopSignal asks the process and its descendants to exit. Zero means SIGTERM.
+	StopSignal syscall.Signal
+	// GracePeriod is the time between StopSignal and SIGKILL, for the process and all of its descendants.
 	GracePeriod time.Duration
 	// OpenStdin gives the process a stdin that stays open and silent, instead of /dev/null.
 	// File watchers such as esbuild and Tailwind exit when their stdin reaches EOF.
@@ -109,6 +112,7 @@ type Process struct {
 	status     syscall.WaitStatus // valid once exited is closed
 	done       chan struct{}      // closed when its descendants have exited too
 
+	stopSignal                   syscall.Signal
 	stopRequested, killRequested notify.Signal // requests to shut down, with and without the grace period
 	wasStopped                   bool          // Stop was called before it exited; valid once done is closed
 	killReport                   string        // describes a SIGKILL after the grace period; valid once done is closed
@@ -269,6 +273,7 @@ func (m *Manager) forkOne(r startRequest) (*Process, error) {
 		Name: r.spec.Name, PID: pid, StartedAt: time.Now(), manager: m, mark: r.mark,
 		exited: make(chan struct{}), done: make(chan struct{}), outputDone: make(chan struct{}),
 		stopRequested: notify.NewSignal(), killRequested: notify.NewSignal(),
+		stopSignal: cmp.Or(r.spec.StopSignal, syscall.SIGTERM),
 	}
 	if info, err := readProcess(pid); err == nil {
 		p.startTicks = info.startTicks

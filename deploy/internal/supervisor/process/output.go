@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -46,7 +45,7 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, spec Spec) {
 		log.writeLifecycleLine("%s", p.killReport)
 	}
 	switch {
-	case p.wasStopped && p.status.Signaled() && p.status.Signal() == syscall.SIGTERM:
+	case p.wasStopped && p.status.Signaled() && p.status.Signal() == p.stopSignal:
 		log.writeLifecycleLine("stopped by SlimFaas")
 	case p.wasStopped:
 		log.writeLifecycleLine("stopped by SlimFaas (%s)", p.ExitDescription())

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
@@ -19,7 +21,7 @@ const (
 	maxPollInterval = 50 * time.Millisecond
 )
 
-// Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are
+// Stop sends Spec.StopSignal and returns when the process and all of its descendants have exited. Those that are
 // still running after Spec.GracePeriod, or when forceStopCh is closed, get SIGKILL.
 func (p *Process) Stop(forceStopCh <-chan struct{}) {
 	// Send signals the supervise goroutine, which does the work and then closes p.done.
@@ -45,7 +47,8 @@ func (p *Process) supervise(spec Spec) {
 	}
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
 	if t.terminate(spec.GracePeriod) {
-		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.GracePeriod)
+		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", t, spec.GracePeriod,
+			unix.SignalName(p.stopSignal))
 		// Owner is the user's function, process or job that p belongs to, if any.
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
@@ -71,7 +74,7 @@ type processTree struct {
 	groupIsEmpty bool
 }
 
-// terminate sends SIGTERM and waits for the tree to exit. It reports whether the grace period ran out.
+// terminate sends the stop signal and waits for the tree to exit. It reports whether the grace period ran out.
 func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	if !t.refresh() {
 		return false
@@ -79,7 +82,7 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	unsignaled := maps.Clone(t.members)
 	maps.DeleteFunc(unsignaled, func(_ int, info procInfo) bool { return t.inGroup(info) })
 	if !t.groupIsEmpty {
-		sendTerm(-t.root.PID)
+		t.sendStopSignal(-t.root.PID)
 	}
 	deadline := time.NewTimer(gracePeriod)
 	defer deadline.Stop()
@@ -104,8 +107,8 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	}
 }
 
-// signalOrphans sends SIGTERM, once, to each process outside the group that has no parent left to stop it.
-// unsignaled holds the processes outside the group that have not had SIGTERM yet, by pid, and is updated. A
+// signalOrphans sends the stop signal, once, to each process outside the group that has no parent left to stop it.
+// unsignaled holds the processes outside the group that have not had it yet, by pid, and is updated. A
 // parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
 func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
 	for pid, recorded := range unsignaled {
@@ -113,15 +116,15 @@ func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
 		_, hasParent := t.members[info.parentPID]
 		// An equal start time shows that the pid has not been reused.
 		if running && info.startTicks == recorded.startTicks && !hasParent {
-			sendTerm(pid)
+			t.sendStopSignal(pid)
 			delete(unsignaled, pid)
 		}
 	}
 }
 
-// sendTerm sends SIGTERM to a process or, if pid is negative, to a group. SIGCONT lets a suspended process handle it.
-func sendTerm(pid int) {
-	_ = syscall.Kill(pid, syscall.SIGTERM)
+// sendStopSignal signals a process or, if pid is negative, a group. SIGCONT lets a suspended process handle it.
+func (t *processTree) sendStopSignal(pid int) {
+	_ = syscall.Kill(pid, t.root.stopSignal)
 	_ = syscall.Kill(pid, syscall.SIGCONT)
 }
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -121,5 +122,16 @@ func TestOpenStdinPreventsEOF(t *testing.T) {
 		if p.ExitDescription() != want {
 			t.Errorf("OpenStdin %t: cat ended with %s, want %s", open, p.ExitDescription(), want)
 		}
+	}
+}
+
+func TestStopSignalReplacesSIGTERM(t *testing.T) {
+	t.Parallel()
+	p, dir := startScript(t, `trap 'touch interrupted; exit' INT; echo set; while :; do sleep 0.1; done`,
+		Spec{GracePeriod: time.Minute, StopSignal: syscall.SIGINT})
+	waitForLog(t, p.Name, "set")
+	p.Stop(nil)
+	if _, err := os.Stat(filepath.Join(dir, "interrupted")); err != nil {
+		t.Errorf("the SIGINT handler did not run: %v", err)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
@@ -286,6 +288,7 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	return process.Spec{
 		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, OutputTailBytes: outputTailBytes,
 		Owner: notice.FunctionOwner(fn.Name), GracePeriod: fn.Shutdown.Timeout, OpenStdin: true,
+		StopSignal: unix.SignalNum(fn.Shutdown.Signal),
 	}
 }
 
