@@ -103,6 +103,8 @@ type LocalReplica struct {
 	// Unplaced is set if the replica cannot be created, like an unschedulable pod, so that requesting more
 	// replicas would not help. Detail has the reason.
 	Unplaced bool `json:"unplaced,omitempty"`
+	// StartedUnixMs is when its container last started. It is 0 if that is unknown.
+	StartedUnixMs int64 `json:"startedUnixMs,omitempty"`
 	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop
 	// signal so that the edges can close its upgraded and TCP connections.
 	AwaitsDisconnect bool `json:"awaitsDisconnect,omitempty"`

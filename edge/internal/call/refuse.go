@@ -76,6 +76,7 @@ func (h *Handler) writeNoReplicaError(
 		p = proxy.DialTimeoutProblem(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
+		h.Waker.ExpectRetry(f, p.RetryAfter)
 		timeoutSource := "DefaultSync.HttpTimeout of SlimFaas/Configuration"
 		if info.Family == route.WakeFunction {
 			timeoutSource = "?wait="

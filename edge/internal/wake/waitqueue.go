@@ -25,6 +25,7 @@ type waitQueue struct {
 	waiters              []*waiter
 	isGoroutineRunning   bool
 	explicitWakeDeadline time.Time // until when the wake requested by Waker.Wake is repeated; zero if none
+	keepAwakeUntil       time.Time // until when wakes are repeated even if the function is awake; see Waker.ExpectRetry
 	lastKeepAwakeAt      time.Time // when a wake was last published for a function that was awake
 	startEstimator       startEstimator
 
@@ -137,6 +138,7 @@ func (wq *waitQueue) run(ctx context.Context) {
 		if untilNextWake, wakeNeeded := wq.publishWakeIfDue(); wakeNeeded {
 			sleepFor = min(sleepFor, untilNextWake)
 		}
+		wq.publishKeepAwakeIfDue()
 		if wq.startProbes(ctx, &probes) {
 			sleepFor = min(sleepFor, probeInterval)
 		}
@@ -164,6 +166,7 @@ func (wq *waitQueue) grantLeases() {
 	}
 	if wq.function.PausedBy() != "" {
 		wq.explicitWakeDeadline = time.Time{}
+		wq.keepAwakeUntil = time.Time{}
 		wq.failWaiters(replica.ErrPaused, func(*waiter) bool { return true })
 		return
 	}
@@ -229,8 +232,9 @@ func (wq *waitQueue) splitWaitTime(w *waiter) replica.WaitTimes {
 func (wq *waitQueue) stopIfDone() bool {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
-	if len(wq.waiters) > 0 || time.Now().Before(wq.explicitWakeDeadline) && !wq.scalerWantsReplicas() &&
-		!wq.function.Record().GetDeleted() {
+	now := time.Now()
+	repeatsWake := now.Before(wq.keepAwakeUntil) || (now.Before(wq.explicitWakeDeadline) && !wq.scalerWantsReplicas())
+	if len(wq.waiters) > 0 || (repeatsWake && !wq.function.Record().GetDeleted()) {
 		return false
 	}
 	wq.isGoroutineRunning, wq.explicitWakeDeadline = false, time.Time{}
@@ -264,6 +268,33 @@ func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded
 	}
 	wq.nextWakeAt = now.Add(delay)
 	return delay, true
+}
+
+// publishKeepAwakeIfDue publishes a wake for a function that is awake and must stay so.
+func (wq *waitQueue) publishKeepAwakeIfDue() {
+	wq.mu.Lock()
+	isWanted := time.Now().Before(wq.keepAwakeUntil)
+	wq.mu.Unlock()
+	if isWanted {
+		wq.publishKeepAwake()
+	}
+}
+
+// publishKeepAwake tells the scalers that an awake function is in use, at most once per keepAwakeInterval. It reports
+// whether it did.
+func (wq *waitQueue) publishKeepAwake() bool {
+	now := time.Now()
+	wq.mu.Lock()
+	isDue := wq.scalerWantsReplicas() && now.Sub(wq.lastKeepAwakeAt) >= keepAwakeInterval
+	if isDue {
+		wq.lastKeepAwakeAt = now
+	}
+	wq.mu.Unlock()
+	if isDue {
+		// If this wake is lost, the next one or the edge's next load report makes up for it.
+		_ = wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.EdgeName})
+	}
+	return isDue
 }
 
 func isStartingOrReady(r *replica.Replica) bool {

@@ -32,6 +32,8 @@ const (
 	// keepAwakeInterval is the minimum time between wakes for a function that is already awake. Such a wake
 	// tells every scaler that the function is in use.
 	keepAwakeInterval = time.Second
+	// retryMargin allows for the interval between wakes, and for a caller that retries a little late.
+	retryMargin = 3 * time.Second
 )
 
 // Options configures a Waker.
@@ -274,18 +276,27 @@ func (w *Waker) Wake(f *replica.Function) {
 	}
 	f.Load().RecordActivity()
 	q := w.queueFor(f)
-	now := time.Now()
 	q.mu.Lock()
-	q.explicitWakeDeadline = now.Add(explicitWakeTimeout)
-	keepAwake := q.scalerWantsReplicas() && now.Sub(q.lastKeepAwakeAt) >= keepAwakeInterval
-	if keepAwake {
-		q.lastKeepAwakeAt = now
-	}
+	q.explicitWakeDeadline = time.Now().Add(explicitWakeTimeout)
 	q.mu.Unlock()
-	if keepAwake {
-		// If this wake is lost, the edge's next load report tells the scalers about the activity.
-		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.EdgeName})
+	if !q.publishKeepAwake() {
+		q.ensureRunning()
+	}
+}
+
+// ExpectRetry keeps a starting function awake for a caller that was told to retry after delay. If its idle timeout is
+// shorter than that, it could otherwise be asleep again at every retry.
+func (w *Waker) ExpectRetry(f *replica.Function, delay time.Duration) {
+	now := time.Now()
+	until := now.Add(delay + retryMargin - f.Spec().IdleTimeout(now)) // the idle timeout covers the rest
+	if !until.After(now) {
 		return
 	}
+	q := w.queueFor(f)
+	q.mu.Lock()
+	if until.After(q.keepAwakeUntil) {
+		q.keepAwakeUntil = until
+	}
+	q.mu.Unlock()
 	q.ensureRunning()
 }

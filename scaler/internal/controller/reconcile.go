@@ -198,6 +198,7 @@ func (t *leaderTerm) decisionInputs(
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
 		input.KeepAwakeStage = keepAwakeStage
 		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck
+		input.WaitedForDependencies = len(st.decision.DepsBlockingStart) > 0
 		input.StopsByOrdinal = fn.Kind == "StatefulSet"
 		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
 			input.RequestedReplicas > 0 {
@@ -236,8 +237,8 @@ func (t *leaderTerm) decisionInputs(
 			input.DiscoveredOrStartedAt = fn.FirstSeenAt
 		}
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
-		// idle time.
-		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.ScaledFromZeroAt)
+		// idle time. So does one that started while SlimFaas was down.
+		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, maxTime(fn.ScaledFromZeroAt, fn.StartedUnseenAt))
 		// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
 		// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
 		// an absent worker or a paused function for days. The next leader sees them in the queue, so their

@@ -108,7 +108,30 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
 		return causeDeployed
 	}
+	if ev.hasUnfinishedWake(f) {
+		return "it was woken"
+	}
 	return ""
+}
+
+// hasUnfinishedWake reports whether f was woken and has not started yet only because of its dependencies. The call or
+// wake request may be long gone by the time they are ready. The wake ends if an operator intervenes, and at the
+// latest when their start timeouts have passed.
+func (ev *Evaluator) hasUnfinishedWake(f *Function) bool {
+	if _, isPinned := f.activeOverride(ev.now); isPinned || !f.WaitedForDependencies || f.RequestedReplicas > 0 {
+		return false
+	}
+	deadline := latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt)
+	for _, name := range ev.transitiveDependencies(f) {
+		dep := ev.byName[name]
+		pinnedReplicas, isPinned := dep.activeOverride(ev.now)
+		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) || (dep.StoppedByUser && dep.RequestedReplicas == 0)
+		if isHeldAsleep || dep.isStartOverdue(ev.now) {
+			return false
+		}
+		deadline = deadline.Add(dep.effectiveStartTimeout())
+	}
+	return ev.now.Before(deadline)
 }
 
 // workCause describes the work or wake request that f must run for, or returns "".

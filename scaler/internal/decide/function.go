@@ -87,6 +87,8 @@ type Function struct {
 	// ForcedToSleepAt is the last time at which an operator kept the function at zero replicas. Earlier
 	// activity of other functions does not wake it.
 	ForcedToSleepAt time.Time
+	// WaitedForDependencies is true if the previous decision had DepsBlockingStart.
+	WaitedForDependencies bool
 	// HeldByIdleCheck is true if the function's idle check held back the previous decision.
 	HeldByIdleCheck bool
 	// IdleStates has the idle check's state for each replica, in the order of their ordinals. It is empty if the

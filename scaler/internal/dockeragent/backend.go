@@ -144,6 +144,9 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	if r.PauseCount > 0 {
 		published.Instance += "-" + strconv.Itoa(r.PauseCount)
 	}
+	if !info.state.StartedAt.IsZero() {
+		published.StartedUnixMs = info.state.StartedAt.UnixMilli()
+	}
 	published.Host, published.Port, published.Health = info.address, info.port, info.probe
 	switch r.Phase {
 	case plan.Up:

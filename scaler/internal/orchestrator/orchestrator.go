@@ -144,6 +144,8 @@ type Replica struct {
 	PortReason     string
 	Phase          Phase
 	NotReadyReason string // for users; empty if there is none
+	// StartedAt is when its container last started, by the orchestrator's clock. It is zero if that is unknown.
+	StartedAt time.Time
 	// FailsToStart is true if the last attempt to start it failed, as when its image cannot be pulled.
 	FailsToStart bool
 	// HasEnded is true for a replica that is still listed although all its processes have exited permanently.

@@ -29,6 +29,9 @@ type Function struct {
 	// ScaledFromZeroAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
 	// happened.
 	ScaledFromZeroAt time.Time
+	// StartedUnseenAt is the latest start among the replicas that it had at FirstSeenAt, or zero. SlimFaas may have been
+	// down at that time, so that no stored activity covers the start.
+	StartedUnseenAt time.Time
 	// DeployedAt is when its pod template changed while it slept. It is zero again once it has run and gone
 	// back to sleep.
 	DeployedAt time.Time
@@ -265,6 +268,7 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	fn := &Function{Workload: workload, TrustsOtherNamespaces: s.NamespacesTrustEachOther}
 	if old != nil {
 		fn.FirstSeenAt, fn.CreatedAfterSync, fn.ScaledFromZeroAt = old.FirstSeenAt, old.CreatedAfterSync, old.ScaledFromZeroAt
+		fn.StartedUnseenAt = old.StartedUnseenAt
 		if old.DesiredReplicas == 0 && workload.DesiredReplicas > 0 {
 			fn.ScaledFromZeroAt = s.now()
 		}
@@ -282,6 +286,7 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 		}
 	} else {
 		fn.FirstSeenAt, fn.CreatedAfterSync = s.now(), s.synced
+		fn.StartedUnseenAt = latestStart(workload.Replicas, fn.FirstSeenAt)
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
 	fn.Spec = &spec
@@ -294,6 +299,20 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 		s.log.Warn("function configuration warning", "fn", workload.Name, "warning", warning)
 	}
 	return fn
+}
+
+// latestStart returns when the newest of the replicas started, or zero. The result is never after now, although the
+// orchestrator's clock may be ahead.
+func latestStart(replicas []orchestrator.Replica, now time.Time) (latest time.Time) {
+	for i := range replicas {
+		if replicas[i].StartedAt.After(latest) {
+			latest = replicas[i].StartedAt
+		}
+	}
+	if latest.After(now) {
+		return now
+	}
+	return latest
 }
 
 // invalidateSnapshot discards the cached Snapshot and notifies the watchers. The caller holds mu.

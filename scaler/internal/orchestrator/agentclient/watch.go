@@ -215,6 +215,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		Name: src.Name, IncarnationID: src.Instance, Host: src.Host, NotReadyReason: src.Detail,
 		ReadinessProbe: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 		FailsToStart: src.State == wire.LocalBackoff && src.Detail != "",
+		StartedAt:    timeFromUnixMs(src.StartedUnixMs),
 	}
 	if src.Port > 0 && src.Port < 1<<16 {
 		replica.Ports = []uint32{uint32(src.Port)}

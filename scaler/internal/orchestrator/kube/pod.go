@@ -51,6 +51,9 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 		WasReady: wasReady || wasReadySinceStart(pod, status),
 		HasEnded: pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded,
 	}
+	if status != nil && status.State.Running != nil {
+		r.StartedAt = status.State.Running.StartedAt.Time
+	}
 	switch {
 	case target.container == nil:
 		r.ReadinessProbe = &function.Health{}
