@@ -1,0 +1,122 @@
+// Package stall bounds the memory of stalled HTTP/2 streams.
+//
+// HTTP/2 lets a peer send one flow-control window of data on each stream without waiting, and net/http buffers
+// that data until it is read. A stream is stalled while such data waits and nobody reads it: an upload during a
+// cold start, or a gRPC response whose caller has stopped reading. Each stalled stream counts as one window
+// against the edge's Budget. Streams that flow or are quiet count as nothing.
+package stall
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+)
+
+const (
+	// RequestWindow is the flow-control window of a caller's request body. One upload moves at most this much
+	// per round trip, which is 5 MiB/s at 100 ms. It is the largest power of two at which the default budget
+	// holds all 250 streams of a connection.
+	RequestWindow = 512 << 10
+	// ResponseWindow is the flow-control window of a replica's gRPC response. Replicas are near, so it can be
+	// smaller.
+	ResponseWindow = 256 << 10
+	// streamCost is what a stalled stream counts as in either direction. For a response, the difference from its
+	// window covers the buffers and goroutines of the two connections.
+	streamCost = RequestWindow
+	// warnInterval is the minimum time between warnings about evicted streams.
+	warnInterval = time.Minute
+)
+
+// Budget limits the total of the windows of stalled streams. When the total exceeds the limit, it evicts the
+// newest stalled streams of the caller that uses the most. It is safe for concurrent use.
+type Budget struct {
+	maxBytes     int64
+	log          *slog.Logger
+	lastSequence atomic.Uint64
+
+	mu            sync.Mutex // guards all below
+	charges       map[*Stream]charge
+	bytesByCaller map[quota.Caller]int64
+	totalBytes    int64
+	evictedCount  uint64
+	lastWarningAt time.Time
+}
+
+// charge is what one stalled stream counts against the budget.
+type charge struct {
+	caller quota.Caller
+	bytes  int64
+}
+
+// NewBudget returns a budget of maxBytes.
+func NewBudget(maxBytes int64, log *slog.Logger) *Budget {
+	return &Budget{maxBytes: maxBytes, log: log, charges: map[*Stream]charge{}, bytesByCaller: map[quota.Caller]int64{}}
+}
+
+// Stats returns the bytes that stalled streams count as, and the number of streams evicted so far.
+func (b *Budget) Stats() (stalledBytes int64, evicted uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.totalBytes, b.evictedCount
+}
+
+// setCharge replaces the charge of s, and evicts streams until the total fits.
+func (b *Budget) setCharge(s *Stream, c charge) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.removeCharge(s)
+	if c.bytes == 0 || s.isEvicted.Load() {
+		return
+	}
+	b.charges[s] = c
+	b.bytesByCaller[c.caller] += c.bytes
+	b.totalBytes += c.bytes
+	for b.totalBytes > b.maxBytes {
+		victim := b.newestOfLargestUser()
+		b.warnAtMostOncePerInterval(b.charges[victim].caller)
+		b.removeCharge(victim)
+		b.evictedCount++
+		victim.isEvicted.Store(true)
+		go victim.evict() // it takes locks that are held around setCharge
+	}
+}
+
+// removeCharge stops counting s. b.mu must be held.
+func (b *Budget) removeCharge(s *Stream) {
+	c, ok := b.charges[s]
+	if !ok {
+		return
+	}
+	delete(b.charges, s)
+	b.totalBytes -= c.bytes
+	b.bytesByCaller[c.caller] -= c.bytes
+	if b.bytesByCaller[c.caller] == 0 {
+		delete(b.bytesByCaller, c.caller)
+	}
+}
+
+// newestOfLargestUser returns the stream to evict next. b.mu must be held.
+func (b *Budget) newestOfLargestUser() *Stream {
+	var newest *Stream
+	var largestUse int64
+	for s, c := range b.charges {
+		use := b.bytesByCaller[c.caller]
+		if use > largestUse || (use == largestUse && s.sequence > newest.sequence) {
+			newest = s
+			largestUse = use
+		}
+	}
+	return newest
+}
+
+// warnAtMostOncePerInterval logs that a stream of caller is evicted. b.mu must be held.
+func (b *Budget) warnAtMostOncePerInterval(caller quota.Caller) {
+	if now := time.Now(); now.Sub(b.lastWarningAt) >= warnInterval {
+		b.lastWarningAt = now
+		b.log.Warn("too many stalled HTTP/2 streams; ending the newest ones of the caller that has the most; "+
+			"to allow more, raise EDGE_MAX_STALLED_BYTES", "caller", caller.Name(), "limit", b.maxBytes)
+	}
+}

@@ -1,0 +1,148 @@
+package stall
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+)
+
+// errEvicted is the cause with which the context of an evicted stream is canceled.
+var errEvicted = errors.New("too many stalled HTTP/2 streams")
+
+// Stream is one HTTP/2 request with its response. Evicting it cancels its context and closes its bodies.
+type Stream struct {
+	budget    *Budget
+	sequence  uint64 // higher for newer streams
+	cancel    context.CancelCauseFunc
+	writer    http.ResponseWriter // must not be used after Close
+	isEvicted atomic.Bool
+
+	mu                sync.Mutex // guards all below, and the isStalled of both bodies
+	caller            quota.Caller
+	request, response *watchedBody // nil if not watched
+	isClosed          bool
+}
+
+type streamKey struct{}
+
+// MayStall reports whether r can make the edge buffer an HTTP/2 window, of its body or of a gRPC response.
+func MayStall(r *http.Request) bool {
+	if r.ProtoMajor != 2 {
+		return false
+	}
+	return bodyMayStall(r.ContentLength) || strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
+}
+
+// bodyMayStall reports whether a body of this length, or -1 if unknown, can count as stalled.
+func bodyMayStall(contentLength int64) bool {
+	return contentLength < 0 || contentLength > minStalledBytes
+}
+
+// Open starts to watch an HTTP/2 request, and returns the request to serve in place of r. The stream must be closed
+// before the handler returns. A body that is shorter than the window counts as its length.
+func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *Stream) {
+	ctx, cancel := context.WithCancelCause(r.Context())
+	s := &Stream{budget: b, sequence: b.lastSequence.Add(1), cancel: cancel, writer: w}
+	watched := r.WithContext(context.WithValue(ctx, streamKey{}, s))
+	if !bodyMayStall(r.ContentLength) {
+		return watched, s
+	}
+	cost := int64(streamCost)
+	if r.ContentLength >= 0 {
+		cost = min(cost, r.ContentLength)
+	}
+	watched.Trailer = r.Trailer.Clone()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.request = watch(s, r.Body, cost, func() { maps.Copy(watched.Trailer, r.Trailer) })
+	watched.Body = s.request
+	return watched, s
+}
+
+// WatchResponse returns the response to use in place of resp, which arrives over HTTP/2. It is watched if ctx derives
+// from that of a request that Open has returned.
+func WatchResponse(ctx context.Context, resp *http.Response) *http.Response {
+	s, ok := ctx.Value(streamKey{}).(*Stream)
+	if !ok {
+		return resp
+	}
+	watched := *resp
+	watched.Trailer = resp.Trailer.Clone()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.response = watch(s, resp.Body, streamCost, func() { watched.Trailer = resp.Trailer })
+	watched.Body = s.response
+	return &watched
+}
+
+// SetCaller names the caller that the stream counts for.
+func (s *Stream) SetCaller(caller quota.Caller) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.caller = caller
+	if s.request != nil && s.request.isStalled {
+		s.updateCharge()
+	}
+}
+
+// IsEvicted reports whether the stream was ended to stay within the budget.
+func (s *Stream) IsEvicted() bool { return s.isEvicted.Load() }
+
+// Close ends the stream and closes its bodies.
+func (s *Stream) Close() {
+	s.mu.Lock()
+	s.isClosed = true
+	s.mu.Unlock()
+	s.cancel(nil)
+	s.closeBodies()
+}
+
+// setStalled records the state of one body.
+func (s *Stream) setStalled(body *watchedBody, isStalled bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	body.isStalled = isStalled
+	s.updateCharge()
+}
+
+// updateCharge tells the budget what the stream costs now. A stream that is stalled both ways counts once. s.mu must
+// be held.
+func (s *Stream) updateCharge() {
+	c := charge{caller: s.caller}
+	for _, b := range [...]*watchedBody{s.request, s.response} {
+		if b != nil && b.isStalled {
+			c.bytes = max(c.bytes, b.cost)
+		}
+	}
+	s.budget.setCharge(s, c)
+}
+
+func (s *Stream) evict() {
+	s.cancel(errEvicted) // first, so that the closed bodies are not taken for a fault of the caller or the replica
+	s.closeBodies()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.response != nil && !s.isClosed {
+		// A deadline in the past interrupts the blocked write and resets the stream.
+		_ = http.NewResponseController(s.writer).SetWriteDeadline(time.Unix(1, 0))
+	}
+}
+
+// closeBodies discards what net/http has buffered for the stream.
+func (s *Stream) closeBodies() {
+	s.mu.Lock()
+	bodies := [...]*watchedBody{s.request, s.response}
+	s.mu.Unlock()
+	for _, body := range bodies {
+		if body != nil {
+			_ = body.Close()
+		}
+	}
+}
