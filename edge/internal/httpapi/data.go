@@ -142,7 +142,7 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 	switch {
 	case r.Method == http.MethodPut:
 		if !data.ValidID(info.Name) {
-			refuseInvalidDataID(w)
+			refuseInvalidDataID(w, r)
 			return nil
 		}
 		request.Method = http.MethodPost
@@ -155,7 +155,7 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 			id = data.ParseQuery(info.Query)["id"]
 		}
 		if id != "" && !data.ValidID(id) {
-			refuseInvalidDataID(w)
+			refuseInvalidDataID(w, r)
 			return nil
 		}
 		request.Id = []byte(id)
@@ -172,8 +172,8 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 }
 
 // refuseInvalidDataID refuses a write to an invalid ID before its body is read.
-func refuseInvalidDataID(w http.ResponseWriter) {
-	w.Header().Set("Connection", "close") // otherwise net/http would drain the body
+func refuseInvalidDataID(w http.ResponseWriter, r *http.Request) {
+	message.SkipRestOfBody(w, r)
 	data.WriteInvalidID(w)
 }
 

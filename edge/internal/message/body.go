@@ -88,19 +88,27 @@ func (r *Reservation) Release() {
 	r.budget = nil
 }
 
+// SkipRestOfBody keeps the server from reading the rest of r's body after the response. Over HTTP/1 that takes closing
+// the connection. Over HTTP/2 the stream is reset anyway, and the connection stays open for its other streams.
+func SkipRestOfBody(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close")
+	}
+}
+
 // ReadBody reads the whole body of r, up to maxBytes, and adds its size to the reservation. After an error,
-// the connection is closed once the response is sent, so that the rest of the body is never read.
+// the rest of the body is never read.
 func ReadBody(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Reservation) ([]byte, error) {
 	if r.Body == nil || r.Body == http.NoBody || r.ContentLength == 0 {
 		return nil, nil
 	}
 	if r.ContentLength > maxBytes {
-		w.Header().Set("Connection", "close")
+		SkipRestOfBody(w, r)
 		return nil, ErrTooLarge
 	}
 	body, err := readAllWithinBudget(w, r, maxBytes, memory)
 	if err != nil {
-		w.Header().Set("Connection", "close")
+		SkipRestOfBody(w, r)
 	}
 	return body, err
 }
@@ -115,7 +123,7 @@ func ReadOrStreamBody(
 		return body, nil, err
 	}
 	if r.ContentLength > maxBytes {
-		w.Header().Set("Connection", "close")
+		SkipRestOfBody(w, r)
 		return nil, nil, ErrTooLarge
 	}
 	stream := newBodyStream(w, r, maxBytes)
@@ -150,6 +158,7 @@ func ReadOrStreamBody(
 // error if the body is truncated or arrives too slowly.
 type BodyStream struct {
 	w          http.ResponseWriter
+	request    *http.Request
 	controller *http.ResponseController
 	source     io.Reader
 	buffered   []byte    // read from source, but not yet returned
@@ -160,7 +169,7 @@ type BodyStream struct {
 
 func newBodyStream(w http.ResponseWriter, r *http.Request, maxBytes int64) *BodyStream {
 	return &BodyStream{
-		w: w, controller: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, maxBytes),
+		w: w, request: r, controller: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, maxBytes),
 		startedAt: time.Now(),
 	}
 }
@@ -185,6 +194,9 @@ func (s *BodyStream) Read(p []byte) (int, error) {
 	}
 	_ = s.controller.SetReadDeadline(deadline)
 	n, err := s.source.Read(p)
+	if s.request.ProtoMajor == 2 {
+		s.ClearReadDeadline() // over HTTP/2 it would end the body even between two reads
+	}
 	s.bytesRead += int64(n)
 	var tooLarge *http.MaxBytesError
 	switch {
@@ -197,15 +209,13 @@ func (s *BodyStream) Read(p []byte) (int, error) {
 	}
 }
 
-// closeAfterResponse makes the server close the connection after the response instead of reading the rest of
-// the body. It returns err.
+// closeAfterResponse calls SkipRestOfBody, and returns err.
 func (s *BodyStream) closeAfterResponse(err error) error {
-	s.w.Header().Set("Connection", "close")
+	SkipRestOfBody(s.w, s.request)
 	return err
 }
 
-// CloseConnAfterResponse makes the server close the connection after the response instead of reading the rest
-// of the body. The body stays readable until then.
+// CloseConnAfterResponse calls SkipRestOfBody. The body stays readable until the response is sent.
 func (s *BodyStream) CloseConnAfterResponse() { _ = s.closeAfterResponse(nil) }
 
 // ClearReadDeadline clears the read deadline, so that net/http can detect a disconnect of the caller again.

@@ -39,6 +39,7 @@ func (b *requestBodyReader) Read(p []byte) (int, error) {
 	x.bodyReadBlocked.Store(true)
 	n, err := b.source.Read(p)
 	x.bodyReadBlocked.Store(false)
+	x.bodyRateGuard.endRead()
 	x.bodyBytesRead.Add(int64(n))
 	x.lastBodyReadAt.Store(time.Now().UnixNano())
 	x.idleMonitor.recordActivity()
@@ -71,12 +72,16 @@ func (b *requestBodyReader) Close() error {
 type minBodyRateGuard struct {
 	controller  *http.ResponseController
 	idleTimeout time.Duration
+	// isHTTP2 selects readTimer in place of a read deadline. Over HTTP/2, a deadline ends the body even if it expires
+	// between two reads, while the function is the one that keeps the caller waiting.
+	isHTTP2 bool
 
-	mu                sync.Mutex // guards all below
-	windowStartedAt   time.Time  // start of the rate measurement
-	bytesBeforeWindow int64      // body bytes read before windowStartedAt; excluded from the rate
-	lastReadAt        time.Time  // time of the previous read
-	deadlineSetAt     time.Time  // when the current deadline was set; zero: none
+	mu                sync.Mutex  // guards all below
+	windowStartedAt   time.Time   // start of the rate measurement
+	bytesBeforeWindow int64       // body bytes read before windowStartedAt; excluded from the rate
+	lastReadAt        time.Time   // time of the previous read
+	deadlineSetAt     time.Time   // when the current deadline was set; zero: none
+	readTimer         *time.Timer // runs only during a read; nil before the first
 	isStopped         bool
 }
 
@@ -96,9 +101,32 @@ func (l *minBodyRateGuard) setReadDeadline(bytesRead int64) {
 	if l.isStopped || now.Sub(l.deadlineSetAt) < min(time.Second, l.idleTimeout/4) { // avoid a deadline update per read
 		return
 	}
-	if l.controller.SetReadDeadline(bodyrate.Deadline(l.windowStartedAt, now, bytesRead-l.bytesBeforeWindow,
-		l.idleTimeout)) == nil {
+	deadline := bodyrate.Deadline(l.windowStartedAt, now, bytesRead-l.bytesBeforeWindow, l.idleTimeout)
+	switch {
+	case l.readTimer != nil:
+		l.readTimer.Reset(deadline.Sub(now))
+	case l.isHTTP2:
+		l.readTimer = time.AfterFunc(deadline.Sub(now), l.interruptRead)
+	case l.controller.SetReadDeadline(deadline) == nil:
 		l.deadlineSetAt = now
+	}
+}
+
+// endRead records that the read for which setReadDeadline was called has returned.
+func (l *minBodyRateGuard) endRead() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.readTimer != nil {
+		l.readTimer.Stop()
+	}
+}
+
+// interruptRead makes the read in progress fail with os.ErrDeadlineExceeded.
+func (l *minBodyRateGuard) interruptRead() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isStopped { // the controller must not be used after the handler has returned
+		_ = l.controller.SetReadDeadline(time.Unix(1, 0))
 	}
 }
 

@@ -70,7 +70,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	case errors.As(err, &tooLargeErr):
 		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLargeErr.Limit).TooLargeProblem()
 	case x.bodyTooSlow.Load():
-		w.Header().Set("Connection", "close")
+		message.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
 			Type: "urn:slimfaas:body-too-slow", Title: "Request body too slow", Status: http.StatusRequestTimeout,
 			Detail: "The request body stalled for " + typed.FormatDuration(x.callerIdleTimeout) +
@@ -78,7 +78,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 				"The function received an incomplete request.",
 		}
 	case x.bodyUnreadable.Load():
-		w.Header().Set("Connection", "close")
+		message.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
 			Type: "urn:slimfaas:bad-request", Title: "Invalid request body", Status: http.StatusBadRequest,
 			Detail: "The request body was truncated, or its chunks or trailers are malformed. The function received an " +

@@ -144,7 +144,9 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 	x.inlineBody = http1.BodyOf(r)
 	if x.inlineBody == nil && r.ContentLength != 0 {
 		x.body, x.controller = r.Body, http.NewResponseController(w)
-		x.bodyRateGuard = &minBodyRateGuard{controller: x.controller, idleTimeout: x.callerIdleTimeout}
+		x.bodyRateGuard = &minBodyRateGuard{
+			controller: x.controller, idleTimeout: x.callerIdleTimeout, isHTTP2: r.ProtoMajor == 2,
+		}
 		r.Body = io.NopCloser(x.body) // closed below: see finishBody
 		if r.ProtoMajor == 1 {
 			// Without full duplex, net/http discards the rest of the body when the response begins, and the

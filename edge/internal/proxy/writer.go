@@ -89,6 +89,11 @@ func (w *http2TimeoutWriter) beginWrite() {
 
 // checkStalled checks the current write and disconnects a stalled caller.
 func (w *http2TimeoutWriter) checkStalled() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isStopped {
+		return // the controller must not be used after the handler has returned
+	}
 	remaining := w.timeout
 	if startedAt := w.writeStartedAt.Load(); startedAt != 0 {
 		remaining -= time.Since(time.Unix(0, startedAt))
@@ -98,11 +103,7 @@ func (w *http2TimeoutWriter) checkStalled() {
 			return
 		}
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.isStopped {
-		w.timer.Reset(remaining)
-	}
+	w.timer.Reset(remaining)
 }
 
 func (w *http2TimeoutWriter) stop() {
