@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -26,8 +27,11 @@ type conn struct {
 	*net.TCPConn
 	remoteAddr net.Addr      // saved because a detached socket that was reset no longer knows its peer
 	tag        any           // see Server.Adopt
-	tls        *tlsStream    // nil unless the fast path has accepted a TLS connection
-	batching   *batchingConn // the layer between tls and this conn; nil if tls is
+	tls        *tlsStream    // nil without TLS
+	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
+
+	isHandshaking   bool // reads go through readHandshake
+	recordBytesLeft int  // the unread part of the TLS record that readHandshake is in
 
 	bytesRead        atomic.Int64 // total since this conn was created
 	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle
@@ -48,7 +52,7 @@ type conn struct {
 
 	onFastPath        atomic.Bool                        // currently served by fastPath, which bypasses net/http
 	servedOnFastPath  bool                               // at least one request was served by fastPath
-	readAhead         []byte                             // read by fastPath, and still to be read by net/http
+	readAhead         []byte                             // read by fastPath, and still to be read by net/http or TLS
 	awaitsNetHTTPRead atomic.Bool                        // passed to net/http, which has not started reading
 	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the client disconnects; see requestContext
 	handlerCache      atomic.Value                       // see ConnCache
@@ -65,8 +69,10 @@ type conn struct {
 	acceptedAt time.Time
 	idleSince  time.Time
 	clientNet  netip.Prefix // the key for the per-address limit; zero if the limit does not apply
-	prev, next *conn        // links in the idle or the active list; nil if in neither
+	prev, next *conn        // links in the silent, the idle or the active list; nil if in none
 	evicted    bool         // being closed to stay within a connection limit
+	// bytesReadAtSilence is bytesRead when the connection entered the silent list.
+	bytesReadAtSilence int64
 }
 
 // http2PrefaceStart is the start of the HTTP/2 client preface. net/http looks for it on each new connection,
@@ -75,6 +81,9 @@ const http2PrefaceStart = "PRI * HTTP/2.0"
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
+	if c.isHandshaking {
+		return c.readHandshake(p)
+	}
 	// A one-byte read is net/http's background read, with which it detects a disconnect during a request.
 	if len(p) == 1 && !c.allowBackgroundRead() {
 		return 0, nil
@@ -130,7 +139,8 @@ func (c *conn) takeReadAhead(readAhead *[]byte, p []byte) int {
 func (c *conn) RemoteAddr() net.Addr { return c.remoteAddr }
 
 // Close implements net.Conn. If the client may still be sending, the rest of its input is discarded in the
-// background before the socket is closed (a lingering close). A second Close closes the socket at once.
+// background before the socket is closed (a lingering close), and a second Close ends that. A socket with
+// undelivered output lingers too, but under a new descriptor.
 func (c *conn) Close() error {
 	wasClosed := c.closed.Swap(true)
 	if !wasClosed && c.batching != nil && c.batching.hasUnsentOutput() {
@@ -143,8 +153,11 @@ func (c *conn) Close() error {
 		return nil
 	}
 	defer c.notifyDisconnect()
-	if c.peerMayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c) {
+	if c.peerMayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c.TCPConn) {
 		return nil
+	}
+	if !wasClosed {
+		c.lingerer.keepSending(c.TCPConn)
 	}
 	return c.TCPConn.Close()
 }
@@ -179,14 +192,19 @@ func (c *conn) hasUnreadInput() (hasInput bool) {
 	if c.awaitsNetHTTPRead.Load() {
 		return true
 	}
-	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails only if closed, and then there is no input
-			n, err := peekByte(fd)
-			hasInput = err == nil && n > 0
-		})
-	}
+	withSocket(c, func(fd uintptr) {
+		n, err := peekByte(fd)
+		hasInput = err == nil && n > 0
+	})
 	detached := c.detachedConn.Load() // loaded last, because the connection may just have been detached
 	return hasInput || detached != nil && detached.hasUnreadInput()
+}
+
+// withSocket calls f with the descriptor of c, unless c is closed.
+func withSocket(c syscall.Conn, f func(fd uintptr)) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(f)
+	}
 }
 
 // IsBroken reports whether the connection is closed or its socket has a pending error, such as a reset by the

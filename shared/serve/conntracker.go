@@ -11,7 +11,7 @@ import (
 )
 
 // firstRequestGracePeriod is how long a new connection may take to send its first request. After that, a
-// shutdown no longer waits for it, and it may be closed to free a file descriptor.
+// shutdown no longer waits for it, and it is the first to be closed when connections or file descriptors run short.
 const firstRequestGracePeriod = 500 * time.Millisecond
 
 // connTracker tracks the open connections of a server by state, and enforces the connection limits. A
@@ -31,6 +31,8 @@ type connTracker struct {
 	// idleList is the sentinel of a circular list of idle connections. idleList.next has been idle for
 	// longest.
 	idleList conn
+	// silentList is the same for new connections that have not begun a request.
+	silentList conn
 	// openByClientNet counts the open connections of each address to which perAddressLimit applies.
 	openByClientNet map[netip.Prefix]int
 	// activeList is the sentinel of a circular list of connections with a request in progress.
@@ -44,6 +46,8 @@ func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) 
 	}
 	ct.idleList.prev, ct.idleList.next = &ct.idleList, &ct.idleList
 	ct.activeList.prev, ct.activeList.next = &ct.activeList, &ct.activeList
+	ct.silentList.prev = &ct.silentList
+	ct.silentList.next = &ct.silentList
 	return ct
 }
 
@@ -64,8 +68,7 @@ func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 }
 
 // applyState records the new state. If a new connection exceeds the total or the per-address limit,
-// applyState returns the connection to close: the longest idle one that counts towards that limit, or the new
-// one if none is idle.
+// applyState returns the connection to close; see chooseVictim.
 func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
@@ -76,23 +79,18 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 	c.state = state
 	switch state {
 	case http.StateNew:
-		c.acceptedAt = time.Now()
 		if _, isTracked := ct.openConns[c]; isTracked || c.evicted {
-			return nil // already tracked: the fast path (our own HTTP/1.1 server) has passed it to net/http
+			c.acceptedAt = time.Now()
+			return nil // already tracked: it has sent its first byte, or the fast path has passed it to net/http
 		}
 		ct.openConns[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
+		ct.linkSilent(c)
 		overAddressLimit := ct.addAndCheckAddressLimit(c)
 		if !overAddressLimit && (ct.maxConns == 0 || len(ct.openConns) <= ct.maxConns) {
 			return nil
 		}
-		victim = c
-		for oldest := ct.idleList.next; oldest != &ct.idleList; oldest = oldest.next {
-			if !overAddressLimit || oldest.clientNet == c.clientNet {
-				victim = oldest
-				victim.unlink()
-				break
-			}
-		}
+		victim = ct.chooseVictim(c, overAddressLimit)
+		victim.unlink()
 		victim.evicted = true
 		ct.remove(victim)
 		ct.evictionCount++
@@ -111,6 +109,28 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 	return nil
 }
 
+// chooseVictim returns the connection to close for newcomer, among those of its address if sameClient is set. It
+// prefers the longest silent one, and then the longest idle one. A connection that was opened a moment ago comes
+// after those, because its request is probably on the way. The last resort is newcomer. ct.mu must be held.
+func (ct *connTracker) chooseVictim(newcomer *conn, sameClient bool) *conn {
+	silent := newcomer
+	for c := range ct.silentConns {
+		if (!sameClient || c.clientNet == newcomer.clientNet) && !c.hasUnreadInput() {
+			silent = c
+			break
+		}
+	}
+	if newcomer.acceptedAt.Sub(silent.acceptedAt) >= firstRequestGracePeriod {
+		return silent
+	}
+	for c := ct.idleList.next; c != &ct.idleList; c = c.next {
+		if !sameClient || c.clientNet == newcomer.clientNet {
+			return c
+		}
+	}
+	return silent
+}
+
 // replace tracks replacement in place of old, when an event loop gives a socket back and the socket gets a
 // new conn. It returns false if the server has closed the connection in the meantime.
 func (ct *connTracker) replace(old, replacement *conn) (kept bool) {
@@ -118,6 +138,7 @@ func (ct *connTracker) replace(old, replacement *conn) (kept bool) {
 	defer ct.mu.Unlock()
 	replacement.state, replacement.acceptedAt, replacement.idleSince = old.state, old.acceptedAt, old.idleSince
 	replacement.clientNet, replacement.evicted, replacement.wakeMonitor = old.clientNet, old.evicted, old.wakeMonitor
+	replacement.bytesReadAtSilence = old.bytesReadAtSilence
 	replacement.resetRequestFlags(replacement.state)
 	if _, open := ct.openConns[old]; open {
 		delete(ct.openConns, old)

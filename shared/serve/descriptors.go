@@ -3,7 +3,6 @@ package serve
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -68,31 +67,33 @@ func reclaimDescriptors(cause error) {
 			s.options.Log.Warn("out of file descriptors: closing idle connections and delaying new ones; raise the open file "+
 				"limit (ulimit -n)", "err", cause)
 		}
-		for _, c := range s.conns.reclaimableConns(now) {
+		candidates, areSilent := s.conns.reclaimableConns(now)
+		for _, c := range candidates {
 			// Close only connections with no sign of a request: idle with nothing received since, idle HTTP/2
 			// (which may have received control frames), or never used.
-			if c.isIdleWithoutInput() || (c.isHTTP2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) &&
-				!c.hasUnreadInput() {
+			isIdleHTTP2 := c.isHTTP2.Load() && c.bytesReadAtIdle.Load() >= 0
+			if c.isIdleWithoutInput() || ((areSilent || isIdleHTTP2) && !c.hasUnreadInput()) {
 				_ = c.Close() // the goroutine that reads the connection will report StateClosed
 			}
 		}
 	}
 }
 
-// reclaimableConns returns up to reclaimBatchSize connections without a request: those that have never sent a
-// byte, or else those that have been idle for longest.
-func (ct *connTracker) reclaimableConns(now time.Time) (candidates []*conn) {
+// reclaimableConns returns up to reclaimBatchSize connections without a request: the silent ones,
+// or else those that have been idle for longest.
+func (ct *connTracker) reclaimableConns(now time.Time) (candidates []*conn, areSilent bool) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
-	for c := range ct.openConns {
-		neverUsed := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
-		if neverUsed && now.Sub(c.acceptedAt) >= firstRequestGracePeriod && !c.closed.Load() &&
-			len(candidates) < reclaimBatchSize {
+	for c := range ct.silentConns {
+		if now.Sub(c.acceptedAt) < firstRequestGracePeriod || len(candidates) == reclaimBatchSize {
+			break
+		}
+		if !c.closed.Load() {
 			candidates = append(candidates, c)
 		}
 	}
 	if len(candidates) > 0 {
-		return candidates
+		return candidates, true
 	}
 	for c := ct.idleList.next; c != &ct.idleList && now.Sub(c.idleSince) >= minIdleToReclaim &&
 		len(candidates) < reclaimBatchSize; c = c.next {
@@ -100,5 +101,5 @@ func (ct *connTracker) reclaimableConns(now time.Time) (candidates []*conn) {
 			candidates = append(candidates, c)
 		}
 	}
-	return candidates
+	return candidates, false
 }

@@ -131,8 +131,8 @@ func (d *Parked) End(method string) {
 func (d *Parked) Close() {
 	d.mu.Lock()
 	d.fdReleased = true
-	closeSocket(d.FD)
 	d.mu.Unlock()
+	d.conn.lingerer.closeDetached(d.FD)
 	d.fastPath.server.conns.setState(d.conn, http.StateClosed)
 	d.fastPath.connGoroutines.Done()
 }

@@ -31,8 +31,8 @@ type DetachedListener struct {
 var noSocket = &net.TCPConn{}
 
 // Accept accepts a connection without blocking, and applies the server's connection limits to it. It returns nil
-// and no error if none is waiting. The event loop must not wait long for the first request, because HeaderTimeout
-// starts only when the connection is given back.
+// and no error if none is waiting. The event loop must not wait long for the first request, because the server's
+// timeouts start only when the connection is given back.
 func (l *DetachedListener) Accept() (*DetachedConn, error) {
 	fd, peer, err := acceptSocket(l.FD)
 	if peer == nil {
@@ -65,8 +65,8 @@ func (o *Options) listenConfig() *net.ListenConfig {
 	config := &net.ListenConfig{}
 	if o.acceptingEventLoop() != nil {
 		config.Control = setInheritedOptions
-		config.SetMultipathTCP(false) // many kernels do not support those options for Multipath TCP
 	}
+	config.SetMultipathTCP(false) // many kernels support neither our socket options nor keep-alive with it
 	return config
 }
 

@@ -24,6 +24,8 @@ const FastPathBufferSize = 4 << 10
 // http1.ReadRequest) with the server's handler, bypassing net/http's server. At the first request that is not
 // simple, a connection is handed over to net/http for the rest of its lifetime, together with the bytes
 // already read. fastPath is also the net.Listener from which net/http accepts those connections.
+//
+// Every connection starts here. Without Options.Plain, it is handed over at the first byte of its first request.
 type fastPath struct {
 	*drainingListener
 	server           *Server
@@ -83,7 +85,7 @@ func (p *fastPath) acceptLoop(listener net.Listener) {
 		default:
 			tracked := c.(*conn) // both listeners return only this type
 			if p.tlsConfig != nil && listener != p.server.adopted {
-				tracked.tls = &tlsStream{Conn: tls.Server(newBatchingConn(tracked), p.tlsConfig), socket: tracked}
+				tracked.tls = p.newTLSStream(tracked)
 			}
 			p.server.conns.setState(tracked, http.StateNew)
 			p.connGoroutines.Go(func() { p.serve(tracked, nil) })
@@ -117,13 +119,23 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 			p.server.conns.setState(c, http.StateClosed)
 		}
 	}()
-	if c.tls != nil && !c.tls.handshake(p.baseCtx) {
-		handedOver = p.sendToNetHTTP(c.tls.Conn, nil)
-		return
-	}
 	c.onFastPath.Store(true)
-	if !c.servedOnFastPath {
-		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the read
+	switch {
+	case c.tls != nil:
+		if !p.openTLS(c) {
+			return
+		}
+		if !p.server.options.Plain || !c.tls.speaksHTTP1() {
+			handedOver = p.handOverUnread(c, c.tls.Conn)
+			return
+		}
+		// The read below fails if the connection is closed.
+		_ = c.SetReadDeadline(time.Now().Add(p.server.httpServer.ReadHeaderTimeout))
+	case !p.server.options.Plain:
+		handedOver = p.awaitFirstByte(c) && p.handOverUnread(c, c)
+		return
+	case !c.servedOnFastPath: // the first read serves or hands over whatever arrives
+		_ = c.SetReadDeadline(time.Now().Add(p.server.silentTimeout))
 	}
 	ctx := p.server.httpServer.ConnContext(p.baseCtx, c.stream())
 	if finishRequest != nil {
@@ -271,7 +283,11 @@ func serveRequest(
 	}()
 	handle(w, r)
 	completed = true
-	return w.End()
+	reusable = w.End()
+	if !reusable && r.Method == http.MethodPost {
+		reqCtx.conn.peerMayStillSend.Store(true) // see crlfSkipper
+	}
+	return reusable
 }
 
 // handOverToNetHTTP gives a connection to net/http, which reads readAhead first. It returns false if the server is
@@ -289,6 +305,15 @@ func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 	return p.sendToNetHTTP(c.stream(), nil)
 }
 
+// handOverUnread gives net/http a connection of which the fast path has parsed nothing. stream is c, or the TLS
+// connection on top of it.
+func (p *fastPath) handOverUnread(c *conn, stream net.Conn) bool {
+	c.onFastPath.Store(false)
+	c.awaitsNetHTTPRead.Store(len(c.readAhead) > 0)
+	_ = c.SetReadDeadline(time.Time{}) // fails only if closed, which net/http notices
+	return p.sendToNetHTTP(stream, nil)
+}
+
 // recallDetached takes all connections back from the event loop.
 func (p *fastPath) recallDetached() {
 	if loop := p.server.options.Parking; loop != nil {
@@ -302,6 +327,7 @@ func (p *fastPath) finishHandovers(ctx context.Context) {
 	p.recallDetached()
 	p.acceptGoroutine.Wait()
 	p.server.awaitFirstRequests(ctx)
+	p.server.conns.closeSilent()
 	p.server.closeIdleConns(ctx)
 	p.server.awaitFirstRequests(ctx) // for the connections that were just handed over
 	p.stopHandovers()

@@ -2,17 +2,23 @@ package serve
 
 import (
 	"context"
-	"io"
+	"errors"
+	"net"
 	"net/http"
+	"os"
 	"sync"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/timescale"
 )
 
 // Limits on lingering connections.
 const (
-	// lingerReadTimeout is how long a client may send nothing before its lingering connection is closed.
+	// lingerReadTimeout is how long a client may send nothing before its lingering connection is closed, provided
+	// that it has received all output.
 	lingerReadTimeout = 2 * time.Second
-	// lingerTimeout bounds the total time, like nginx's lingering_time.
+	// lingerTimeout bounds the time since the client last accepted output, like nginx's lingering_time.
 	lingerTimeout = 30 * time.Second
 	// maxLingeringConns is how many connections of a listener may linger; further ones are closed at once.
 	maxLingeringConns = 1000
@@ -24,6 +30,9 @@ const (
 // still arriving makes the kernel reset it, and the reset discards the unread response: the client sees a
 // broken connection instead of "413 Body too large". So lingerer closes the sending half, discards what still
 // arrives, and only then closes the connection (RFC 9112 §9.6).
+//
+// A reset also discards the output that the kernel has not delivered yet, and one stray byte from a slow reader causes
+// it: a line end after a POST, a WebSocket ping, or an HTTP/2 window update. Such connections linger too.
 type lingerer struct {
 	mu             sync.Mutex // guards the fields below
 	lingeringCount int
@@ -34,32 +43,77 @@ type lingerer struct {
 
 // closeInBackground starts a lingering close of c. It returns false and leaves c open if too many connections
 // are lingering or the server is shutting down.
-func (l *lingerer) closeInBackground(c *conn) bool {
-	if l == nil || !l.acquireSlot() {
+func (l *lingerer) closeInBackground(c *net.TCPConn) bool {
+	if !l.acquireSlot() {
 		return false
 	}
 	go func() {
 		defer l.releaseSlot()
-		defer func() { _ = c.TCPConn.Close() }()
-		if c.CloseWrite() != nil {
-			return
-		}
-		discardBuffer := make([]byte, 16<<10)
-		for deadline := time.Now().Add(lingerTimeout); ; {
-			now := time.Now()
-			if !now.Before(deadline) || c.SetReadDeadline(now.Add(lingerReadTimeout)) != nil {
-				return
-			}
-			if _, err := io.ReadAtLeast(c.TCPConn, discardBuffer, 1); err != nil {
-				return
-			}
-		}
+		linger(c)
 	}()
 	return true
 }
 
+// keepSending lets the socket of c outlive c if it has undelivered output. It uses a new descriptor, so that closing c
+// still interrupts the reads and writes in progress.
+func (l *lingerer) keepSending(c *net.TCPConn) {
+	mustLinger := false
+	withSocket(c, func(fd uintptr) { mustLinger = isStillSending(fd) })
+	if !mustLinger {
+		return
+	}
+	if fd, err := DuplicateSocket(c); err == nil {
+		l.closeDetached(fd)
+	}
+}
+
+// closeDetached closes a socket that is not in Go's network poller, with a lingering close if it has undelivered
+// output and descriptors are not short.
+func (l *lingerer) closeDetached(fd int) {
+	if !isStillSending(uintptr(fd)) || descriptorWaiterCount.Load() > 0 || !l.acquireSlot() {
+		closeSocket(fd)
+		return
+	}
+	go func() {
+		defer l.releaseSlot()
+		if c, err := AttachSocket(fd); err == nil {
+			linger(c)
+		}
+	}()
+}
+
+// linger ends the output of c, discards its input until the client has finished or is quiet and has received
+// everything, and closes c.
+func linger(c *net.TCPConn) {
+	defer func() { _ = c.Close() }()
+	if c.CloseWrite() != nil {
+		return
+	}
+	discardBuffer := make([]byte, 16<<10)
+	undelivered := unackedBytes(c)
+	for progressAt := time.Now(); time.Since(progressAt) < timescale.Of(lingerTimeout); {
+		_ = c.SetReadDeadline(time.Now().Add(lingerReadTimeout)) // fails only if closed, and then so does the read
+		_, err := c.Read(discardBuffer)
+		if left := unackedBytes(c); left < undelivered {
+			undelivered = left
+			progressAt = time.Now()
+		}
+		if err != nil && (undelivered == 0 || !errors.Is(err, os.ErrDeadlineExceeded)) {
+			return
+		}
+	}
+}
+
+func unackedBytes(c *net.TCPConn) (n int) {
+	withSocket(c, func(fd uintptr) { n = socket.UnackedBytes(fd) })
+	return n
+}
+
 // acquireSlot counts one more lingering connection. It returns false at maxLingeringConns or during shutdown.
 func (l *lingerer) acquireSlot() bool {
+	if l == nil {
+		return false
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.allClosed != nil || l.lingeringCount == maxLingeringConns {

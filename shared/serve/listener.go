@@ -25,7 +25,7 @@ type drainingListener struct {
 	draining      atomic.Bool
 	drainDeadline time.Time // written before draining is set
 
-	lingerer lingerer // closes connections whose clients may still be sending
+	lingerer lingerer // closes connections on which bytes may still be travelling
 }
 
 // startDrain makes Accept return the connections in the backlog, and then close the listener.

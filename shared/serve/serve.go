@@ -1,8 +1,9 @@
 // Package serve runs an http.Server with SlimFaas's limits, and shuts it down without losing a request.
 //
-// A request header must arrive within 5 s. By default it may have 16 KiB, and idle connections stay open for
-// 60 s. The total time to write a response is not limited, because responses may stream for hours. The server
-// speaks HTTP/1.1 and HTTP/2, the latter also without TLS (by prior knowledge).
+// A new connection may be silent for 60 s, and a request header must arrive within 5 s of its first byte. By
+// default it may have 16 KiB, and idle connections stay open for 60 s. The total time to write a response is not
+// limited, because responses may stream for hours. The server speaks HTTP/1.1 and HTTP/2, the latter also without
+// TLS (by prior knowledge).
 //
 // With Options.Plain, the server has a fast path that serves simple HTTP/1.1 requests (see package http1)
 // without net/http's server. A fast path connection can also be detached: removed from Go's network poller
@@ -22,11 +23,13 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/timescale"
 )
 
 // Default limits and timeouts.
 const (
-	// HeaderTimeout is how long a client may take to send its headers.
+	// HeaderTimeout is how long a client may take to send its headers, or for the TLS handshake, from their
+	// first byte on.
 	HeaderTimeout = 5 * time.Second
 	// IdleTimeout is how long a connection without a request stays open, unless Options say otherwise.
 	IdleTimeout = 60 * time.Second
@@ -64,7 +67,8 @@ type Options struct {
 	// HTTP1Only disables HTTP/2.
 	HTTP1Only bool
 	// MaxConns limits the number of open connections; 0 means no limit. A connection over the limit evicts
-	// the longest idle one, or is closed itself if none is idle. Upgraded connections do not count.
+	// one that has never sent a request, or else the longest idle one, or is closed itself if there is neither.
+	// Upgraded connections do not count.
 	MaxConns int
 	// MaxPerAddress limits the open connections of one client address (for IPv6, one /64) in the same way; 0
 	// means no limit. Unlimited, if set, reports whether an address is exempt.
@@ -95,6 +99,7 @@ type Server struct {
 	baseCtx       context.Context // parent of all request contexts
 	abortRequests context.CancelFunc
 	conns         *connTracker
+	silentTimeout time.Duration // silentConnTimeout, except in tests
 }
 
 // New returns a server that is not listening yet.
@@ -116,7 +121,7 @@ func New(o Options) *Server {
 	root, abort := context.WithCancel(context.Background())
 	s := &Server{
 		options: o, baseCtx: root, abortRequests: abort, conns: newConnTracker(o.MaxConns, o.MaxPerAddress, o.Unlimited),
-		adopted: newAdoptionListener(),
+		adopted: newAdoptionListener(), silentTimeout: timescale.Of(silentConnTimeout),
 	}
 	s.httpServer = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
@@ -166,6 +171,7 @@ func (s *Server) Listen(ctx context.Context, addr string) error {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}
 	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)}
+	limitUnsentBytes(s.listener)
 	return nil
 }
 
@@ -197,21 +203,10 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	defer monitor.Wait()
 	defer stopMonitor()
 	serveResult := make(chan error, 1)
-	var fast *fastPath
-	switch {
-	case s.options.Plain:
-		fast = newFastPath(s)
-		defer fast.stopHandovers()
-		defer fast.recallDetached()
-		go func() { serveResult <- s.httpServer.Serve(fast) }()
-	case s.options.TLS != nil:
-		go func() { serveResult <- s.httpServer.ServeTLS(s.listener, "", "") }()
-	default:
-		go func() { serveResult <- s.httpServer.Serve(s.listener) }()
-	}
-	if s.options.AdoptsConns && fast == nil {
-		go func() { _ = s.httpServer.Serve(s.adopted) }() // ends when s.adopted is closed
-	}
+	fast := newFastPath(s)
+	defer fast.stopHandovers()
+	defer fast.recallDetached()
+	go func() { serveResult <- s.httpServer.Serve(fast) }()
 	select {
 	case err := <-serveResult:
 		return fmt.Errorf("serving %s: %w", s.options.Name, err)
@@ -221,19 +216,15 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	_ = s.adopted.Close()
 	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
-	if fast != nil {
-		fast.finishHandovers(drainCtx)
-	}
+	fast.finishHandovers(drainCtx)
 	serveErr := <-serveResult
 	s.awaitFirstRequests(drainCtx)
 	s.closeIdleConns(drainCtx)
 	var idleCloser sync.WaitGroup
 	idleCloser.Go(func() { s.closeConnsWhenServerIdle(drainCtx) })
 	err := s.httpServer.Shutdown(drainCtx)
-	if fast != nil {
-		if waitErr := fast.wait(drainCtx); err == nil {
-			err = waitErr
-		}
+	if waitErr := fast.wait(drainCtx); err == nil {
+		err = waitErr
 	}
 	s.listener.lingerer.wait(drainCtx)
 	cancel()

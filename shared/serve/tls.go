@@ -56,18 +56,44 @@ func (c *conn) tlsState() *tls.ConnectionState {
 	return nil
 }
 
-// handshake performs the TLS handshake, and reports whether the client speaks HTTP/1. If not, net/http must get
-// s.Conn. It then serves HTTP/2, or reports the failed handshake, whose error crypto/tls repeats.
-func (s *tlsStream) handshake(ctx context.Context) (isHTTP1 bool) {
-	_ = s.SetDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the handshake
-	err := s.HandshakeContext(ctx)
-	_ = s.SetDeadline(time.Time{})
-	if err != nil {
+// newTLSStream puts TLS on top of a new connection.
+func (p *fastPath) newTLSStream(c *conn) *tlsStream {
+	var socket net.Conn = c
+	if p.server.options.Plain {
+		socket = newBatchingConn(c)
+	}
+	return &tlsStream{Conn: tls.Server(socket, p.tlsConfig), socket: c}
+}
+
+// openTLS performs the handshake, and waits for the first byte after it. It returns false if the client stays
+// silent or leaves. A failed handshake is left for net/http to report, because crypto/tls repeats its error.
+func (p *fastPath) openTLS(c *conn) bool {
+	if !p.awaitFirstByte(c) {
 		return false
 	}
-	state := s.ConnectionState()
-	s.state = &state
-	return state.NegotiatedProtocol == "" || state.NegotiatedProtocol == alpnHTTP1
+	if c.tls.handshake(p.baseCtx, p.server.httpServer.ReadHeaderTimeout) != nil || len(c.readAhead) > 0 {
+		return true
+	}
+	p.server.conns.markSilent(c)
+	return p.awaitFirstByte(c)
+}
+
+func (s *tlsStream) handshake(ctx context.Context, timeout time.Duration) error {
+	_ = s.SetDeadline(time.Now().Add(timeout)) // fails only if closed, and then so does the handshake
+	s.socket.isHandshaking = true
+	err := s.HandshakeContext(ctx)
+	s.socket.isHandshaking = false
+	_ = s.SetDeadline(time.Time{})
+	if err == nil {
+		state := s.ConnectionState()
+		s.state = &state
+	}
+	return err
+}
+
+// speaksHTTP1 reports whether the handshake has succeeded and chosen HTTP/1. If not, net/http must get s.Conn.
+func (s *tlsStream) speaksHTTP1() bool {
+	return s.state != nil && (s.state.NegotiatedProtocol == "" || s.state.NegotiatedProtocol == alpnHTTP1)
 }
 
 // Read implements net.Conn.

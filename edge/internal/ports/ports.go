@@ -178,7 +178,9 @@ func (m *Manager) closeListenersExcept(keep map[int]grant) {
 }
 
 func (m *Manager) openListener(ctx context.Context, host string, g grant) error {
-	socket, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(g.port.Number)))
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // many kernels cannot tell with it whether a peer has vanished
+	socket, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(g.port.Number)))
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ const (
 	// maxAcceptsPerTurn is how many connections a loop accepts before it attends to the others again.
 	maxAcceptsPerTurn = 32
 	// firstRequestTimeout is how long the loop waits for a new connection's first request. After that the HTTP
-	// server waits, and applies its header timeout.
+	// server waits, and applies its own timeouts.
 	firstRequestTimeout = 100 * time.Millisecond
 )
 

@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -168,12 +169,29 @@ func TestEventLoopServesSingleUseConnections(t *testing.T) {
 	}
 }
 
+// Package serve tests the timeout for silent connections with a shorter value.
 func TestSilentNewConnectionTimesOut(t *testing.T) {
 	t.Parallel()
-	e, _ := startEdgeWithLoopConn(t, edgetest.Config{}, startRecordingReplica(t).address)
-	client := e.dial(t, externalCaller)
-	_ = client.SetDeadline(time.Now().Add(40 * time.Second)) // less than the idle timeout
-	if _, err := client.reader.ReadByte(); err != io.EOF {
+	e, _ := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+		o.IdleTimeout = time.Hour
+	}}, startRecordingReplica(t).address)
+	silent := e.dial(t, externalCaller)
+	late := e.dial(t, externalCaller)
+	slow := e.dial(t, externalCaller)
+	<-time.After(time.Second)
+	slow.send("G")
+	_ = slow.SetDeadline(time.Now().Add(40 * time.Second)) // less than the timeout for silent connections
+	if _, err := io.Copy(io.Discard, slow); err != nil {
+		t.Errorf("a caller that does not finish its header reads %v", err)
+	}
+	if got := late.roundTrip(rawGET("/x")); got.status != http.StatusOK {
+		t.Errorf("a caller that was silent for longer than the header timeout gets %+v", got)
+	}
+	if os.Getenv("SLIMFAAS_FULL") == "" {
+		return
+	}
+	_ = silent.SetDeadline(time.Now().Add(2 * time.Minute))
+	if _, err := silent.reader.ReadByte(); err != io.EOF {
 		t.Errorf("a caller that sends nothing reads %v", err)
 	}
 }
