@@ -30,7 +30,6 @@ func AcceptUntilDone(ctx context.Context, l *net.TCPListener, handle func(*net.T
 // never uses TLS. Handlers read tag with ConnTag. Adopt requires Options.AdoptsConns. It blocks until the server is
 // running, and closes c if the server is shutting down.
 func (s *Server) Adopt(c *net.TCPConn, tag any) {
-	limitUnsentBytes(c)
 	select {
 	case s.adopted.conns <- &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &s.listener.lingerer, tag: tag}:
 	case <-s.adopted.closed:

@@ -30,6 +30,9 @@ type conn struct {
 	tls        *tlsStream    // nil without TLS
 	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
 
+	writeDeadline slidingDeadline
+	resetsOnClose atomic.Bool // see SetLinger
+
 	isHandshaking   bool // reads go through readHandshake
 	recordBytesLeft int  // the unread part of the TLS record that readHandshake is in
 
@@ -143,6 +146,7 @@ func (c *conn) RemoteAddr() net.Addr { return c.remoteAddr }
 // undelivered output lingers too, but under a new descriptor.
 func (c *conn) Close() error {
 	wasClosed := c.closed.Swap(true)
+	c.writeDeadline.stop()
 	if !wasClosed && c.batching != nil && c.batching.hasUnsentOutput() {
 		// An HTTP/2 connection counts as idle before its last response has left the batch.
 		go func() { _ = c.batching.Close() }()
@@ -153,6 +157,9 @@ func (c *conn) Close() error {
 		return nil
 	}
 	defer c.notifyDisconnect()
+	if c.resetsOnClose.Load() {
+		return c.TCPConn.Close()
+	}
 	if c.peerMayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c.TCPConn) {
 		return nil
 	}
@@ -160,6 +167,12 @@ func (c *conn) Close() error {
 		c.lingerer.keepSending(c.TCPConn)
 	}
 	return c.TCPConn.Close()
+}
+
+// SetLinger is that of net.TCPConn. With 0, Close resets the connection at once instead of lingering.
+func (c *conn) SetLinger(seconds int) error {
+	c.resetsOnClose.Store(seconds == 0)
+	return c.TCPConn.SetLinger(seconds)
 }
 
 // resetRequestFlags clears the flags of the previous request when the connection enters state, and records

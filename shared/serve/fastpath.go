@@ -119,6 +119,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 			p.server.conns.setState(c, http.StateClosed)
 		}
 	}()
+	c.writeDeadline.isEnabled = p.server.options.SlidingWriteDeadlines
 	c.onFastPath.Store(true)
 	switch {
 	case c.tls != nil:

@@ -64,6 +64,10 @@ type Options struct {
 	// is closed if the peer accepts no data, or leaves a ping unacknowledged, for this long. Zero means 10 s
 	// and 5 s respectively; a negative value means no limit.
 	PeerSilence time.Duration
+	// SlidingWriteDeadlines makes the write deadline of a connection limit how long its client may accept no output,
+	// however long a write takes. A blocked write continues only once a third of the socket's buffer is free, which
+	// takes a slow reader minutes. It has an effect only on Linux.
+	SlidingWriteDeadlines bool
 	// HTTP1Only disables HTTP/2.
 	HTTP1Only bool
 	// MaxConns limits the number of open connections; 0 means no limit. A connection over the limit evicts
@@ -171,7 +175,6 @@ func (s *Server) Listen(ctx context.Context, addr string) error {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}
 	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)}
-	limitUnsentBytes(s.listener)
 	return nil
 }
 
@@ -246,6 +249,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
 		if c := requestConn(r); c != nil && !c.isHTTP2.Load() {
 			c.isHTTP2.Store(true)
+			limitUnsentBytes(c)
 		}
 	}
 	removeImpliedCacheControl(r.Header)

@@ -232,7 +232,7 @@ func (l *loop) expireOverdue() {
 		switch c := l.timedConns[i]; {
 		case l.now.Before(c.deadline):
 		case c.isRelaying():
-			l.closeConn(c)
+			l.closeUnlessReading(c)
 		default:
 			l.handOff(c)
 		}

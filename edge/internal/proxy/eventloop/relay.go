@@ -179,6 +179,18 @@ func (l *loop) setWriteDeadline(c *callerConn, deadline time.Time) {
 	}
 }
 
+// closeUnlessReading closes a connection whose response has passed its deadline, unless the caller has accepted output
+// in time. A socket reports free space only once a third of its buffer has drained, which takes a slow reader minutes.
+func (l *loop) closeUnlessReading(c *callerConn) {
+	if x := c.exchange; x.backlog != nil && !x.callerLeft {
+		if remaining := c.TimeUntilStalled(l.Calls.Forwarder.IdleTimeoutFor(x.admission.Function)); remaining > 0 {
+			l.setDeadline(c, l.now.Add(remaining))
+			return
+		}
+	}
+	l.closeConn(c)
+}
+
 // checkCallerLeft schedules the abort of a call whose caller has closed its connection. A caller that has sent
 // another request before that may still be reading.
 func (l *loop) checkCallerLeft(c *callerConn) {
