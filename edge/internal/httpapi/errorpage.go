@@ -7,24 +7,32 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // responseWriter wraps the HTTP server's writer for every request. It records the response's status and size
-// for the access log, and renders the edge's errors as HTML if a browser will display them.
+// for the access log, and renders the edge's errors as HTML if a browser will display them, or as a gRPC status.
 type responseWriter struct {
 	accesslog.Writer
 	requestHeader http.Header
 	// addsStreamFields gives every problem the fields that the errors of stream routes have.
 	addsStreamFields bool
+	isGRPC           bool
 }
 
 var _ problem.Renderer = (*responseWriter)(nil)
 
 // RenderProblem implements problem.Renderer.
 func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
+	if w.isGRPC {
+		// gRPC clients read the status only from a header that has their content type and ends the stream.
+		header.Set("Content-Type", grpcwire.ContentType)
+		grpcwire.SetStatus(header, "", p)
+		return nil, true
+	}
 	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
 	if !isNavigation(w.requestHeader) {
 		if w.addsStreamFields {
@@ -69,8 +77,8 @@ func renderErrorPage(p problem.Problem) []byte {
 // error, it gets the HTML error page instead.
 func writeEncodedResponse(w http.ResponseWriter, status int, body []byte) {
 	if p, ok := decodeErrorBody(status, body); ok {
-		if page, isHTML := problem.Render(w, p); isHTML {
-			body = page
+		if rendered, ok := problem.Render(w, p); ok {
+			body = rendered
 		}
 	}
 	w.WriteHeader(status)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -15,6 +16,7 @@ import (
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
 // the response. It returns nil if it has already responded.
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
+	info.writer.isGRPC = grpcwire.IsCall(r)
 	onInternalListener := info.OnInternalListener
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
 		r.Header["Upgrade"] = header.FilterUpgrades(offeredProtocols)

@@ -28,11 +28,19 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 	defer x.startHeaderTimer(cancel)()
 	resp, err := f.roundTripGRPC(ctx, r, x)
 	if err == nil {
-		defer resp.Body.Close()
+		defer func() {
+			cancel(nil) // otherwise Close waits for the caller's next message
+			_ = resp.Body.Close()
+		}()
 		err = x.processResponseHeader(resp.Header)
 	}
 	if err != nil {
 		f.writeError(w, x, x.failureCause(ctx, err))
+		return
+	}
+	if resp.ContentLength == 0 && resp.Header["Grpc-Status"] != nil {
+		// This is a Trailers-Only response. Clients read its status only if the header ends the stream.
+		writeTrailersOnly(w, resp)
 		return
 	}
 	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
@@ -40,6 +48,14 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 	if err := f.relayResponse(w, resp, func() int { return 0 }); err != nil {
 		x.abortResponse(err)
 	}
+}
+
+// writeTrailersOnly forwards a response that consists of its header.
+func writeTrailersOnly(w http.ResponseWriter, resp *http.Response) {
+	headerOnly := *resp
+	headerOnly.Body = http.NoBody
+	w.Header()["Content-Length"] = nil                // net/http would add one, which clients show as metadata
+	_, _ = writeHeaderAndBufferedBody(w, &headerOnly) // only writing a body can fail
 }
 
 // roundTripGRPC sends the call to the exchange's replica, and fails over to another if the dial fails.

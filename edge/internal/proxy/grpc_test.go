@@ -157,3 +157,51 @@ func TestGRPCToHTTP1FunctionIsUnavailable(t *testing.T) {
 	}
 	p.waitForIdle(t)
 }
+
+// startHTTP2Function starts a server for cleartext HTTP/2 and returns its address.
+func startHTTP2Function(t *testing.T, h http.HandlerFunc) string {
+	t.Helper()
+	function := httptest.NewUnstartedServer(h)
+	function.Config.Protocols = &http.Protocols{}
+	function.Config.Protocols.SetUnencryptedHTTP2(true)
+	function.Start()
+	t.Cleanup(function.Close)
+	return function.Listener.Addr().String()
+}
+
+// postGRPC sends body as a gRPC call, and returns when the response header has arrived.
+func (p *testProxy) postGRPC(t *testing.T, body io.Reader) *http.Response {
+	t.Helper()
+	client := newH2CClient(t)
+	client.Timeout = time.Minute
+	resp, err := client.Post(p.url+"/function/fib/t.T/M", "application/grpc", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { resp.Body.Close() })
+	return resp
+}
+
+// quietBody returns a request body that stays open, and its writer.
+func quietBody(t *testing.T) (*io.PipeReader, *io.PipeWriter) {
+	reader, writer := io.Pipe()
+	t.Cleanup(func() { writer.Close() })
+	return reader, writer
+}
+
+// The caller's stream stays open, which must not delay the status.
+func TestGRPCTrailersOnlyResponseStaysOneFrame(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, startHTTP2Function(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header()["Content-Length"] = nil
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set("Grpc-Status", "5")
+	}))
+	body, _ := quietBody(t)
+	resp := p.postGRPC(t, body)
+	// Without a Content-Length, the client reports a length of 0 only if the header ends the stream.
+	if resp.ContentLength != 0 || resp.Header["Content-Length"] != nil || resp.Header.Get("Grpc-Status") != "5" {
+		t.Errorf("length %d, header %v", resp.ContentLength, resp.Header)
+	}
+	p.waitForIdle(t)
+}
