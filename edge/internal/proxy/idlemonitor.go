@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -95,17 +94,3 @@ func (w *activityWriter) Write(p []byte) (int, error) {
 
 // Unwrap is for http.ResponseController.
 func (w *activityWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// activityReader records each successful read as stream activity.
-type activityReader struct {
-	io.Reader
-	monitor *streamIdleMonitor
-}
-
-func (r activityReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	if n > 0 {
-		r.monitor.recordActivity()
-	}
-	return n, err
-}

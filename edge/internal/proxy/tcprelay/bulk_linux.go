@@ -1,8 +1,8 @@
 package tcprelay
 
 import (
+	"cmp"
 	"errors"
-	"net"
 	"sync/atomic"
 	"syscall"
 
@@ -21,14 +21,14 @@ const (
 )
 
 // copyBulk splices from src to dst until a short message arrives or src ends. It holds no pipe while it waits for src.
-func (r *relay) copyBulk(dst, src *net.TCPConn) error {
-	srcRaw, err := src.SyscallConn()
+func (r *relay) copyBulk(dst, src *end) error {
+	srcRaw, err := src.socket.SyscallConn()
 	if err != nil {
 		return err
 	}
-	dstRaw, err := dst.SyscallConn()
+	dstRaw, err := dst.socket.SyscallConn()
 	if err != nil {
-		return errWriteFailed
+		return err
 	}
 	s := &splicer{}
 	fill, drain := s.fill, s.drain
@@ -44,12 +44,11 @@ func (r *relay) copyBulk(dst, src *net.TCPConn) error {
 			s.pipe.release()
 			return s.err
 		}
-		r.beginWrite(dst == r.server)
+		r.beginWrite(dst)
 		err := dstRaw.Write(drain)
-		r.endWrite(dst == r.server)
-		if err != nil || s.err != nil {
+		if err := dst.endWrite(cmp.Or(err, s.err)); err != nil {
 			s.pipe.close() // it is not empty
-			return errWriteFailed
+			return err
 		}
 		s.pipe.release()
 		if n < smallBufferBytes {

@@ -1,7 +1,8 @@
-// Package tcprelay copies bytes between two TCP connections, and preserves half-closes and resets.
+// Package tcprelay copies bytes between two connections, and preserves half-closes and resets. It serves TCP ports and
+// upgraded HTTP connections.
 //
 // Each direction holds only a small buffer, which is the cheapest way to move short messages. Once a read fills that
-// buffer, the direction switches to bulk mode: splice(2) on Linux, and a large pooled buffer elsewhere.
+// buffer, the direction switches to bulk mode: splice(2) for TCP ports on Linux, and a large pooled buffer otherwise.
 package tcprelay
 
 import (
@@ -12,158 +13,191 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 const (
-	smallBufferBytes = 2 << 10
-	largeBufferBytes = 64 << 10
-	// halfCloseCheckInterval is the time between checks of a connection on which one direction has ended.
+	// halfCloseCheckInterval is the time between checks of a connection on which a direction has ended or may be
+	// blocked. No read then reveals that a peer has gone.
 	halfCloseCheckInterval = 5 * time.Second
+	// maxDeliveryPollInterval is the longest time between two checks of the output that precedes a reset.
+	maxDeliveryPollInterval = 100 * time.Millisecond
 )
 
 // Run relays until both directions have ended, either side fails, or ctx is done. It calls onData whenever bytes
 // pass. The caller closes the connections afterwards.
 //
 // After the client has finished sending, the server may take as long as it likes to respond. After the server has
-// finished, the client must keep sending, or else an idle pool that never notices the close would hold the replica.
+// finished and the client has received everything, the client must keep sending, or else an idle pool that never
+// notices the close would hold the replica.
 func Run(ctx context.Context, client, server *net.TCPConn, onData func()) {
 	run(ctx, client, server, onData, halfCloseCheckInterval)
 }
 
 func run(ctx context.Context, client, server *net.TCPConn, onData func(), checkInterval time.Duration) {
-	r := &relay{client: client, server: server, onData: onData, checkInterval: checkInterval, done: make(chan struct{})}
-	defer context.AfterFunc(ctx, r.close)()
-	var upload sync.WaitGroup
-	upload.Go(func() { r.runDirection(server, client) })
-	r.runDirection(client, server)
-	upload.Wait()
+	r := newRelay(client, server, onData, checkInterval)
+	r.run(ctx, r.copyTCP)
 }
 
 // relay is the state that the two directions share.
 type relay struct {
-	client, server *net.TCPConn
+	client, server *end
 	onData         func()
 	checkInterval  time.Duration
+	hadData        atomic.Bool // bytes have passed since the last check
+	isOver         atomic.Bool // the relay has closed the connections, or left them to its caller
 
-	hadData     atomic.Bool // bytes have passed since the last half-close check
-	isUploading atomic.Bool // a write to the server is in progress
-	endedCount  atomic.Int32
-	done        chan struct{} // closed when both directions have ended
+	mu          sync.Mutex  // guards the fields below
+	timer       *time.Timer // runs check; nil while no check is due, so that an idle connection costs no CPU time
+	lastOutputs [2]output   // of the client and the server at the last check
+}
+
+func newRelay(client, server net.Conn, onData func(), checkInterval time.Duration) *relay {
+	return &relay{client: newEnd(client), server: newEnd(server), onData: onData, checkInterval: checkInterval}
 }
 
 // errWriteFailed means that the destination accepts no more bytes.
 var errWriteFailed = errors.New("write failed")
 
-// runDirection copies from src to dst, passes on the way in which src has ended, and waits for the other direction.
-func (r *relay) runDirection(dst, src *net.TCPConn) {
-	err := r.copy(dst, src)
-	switch {
-	case errors.Is(err, io.EOF):
-		_ = dst.CloseWrite() // if dst is broken, the other direction notices
-	case errors.Is(err, errWriteFailed): // the other direction still delivers what dst has sent
-	default:
-		if !errors.Is(err, net.ErrClosed) {
-			_ = dst.SetLinger(0) // pass the reset on, so that a truncated stream does not look complete
-		}
-		r.close()
+// copyFunc moves bytes until it fails with io.EOF, errWriteFailed or a read error.
+type copyFunc func(dst, src *end) error
+
+func (r *relay) run(ctx context.Context, copyAll copyFunc) {
+	defer r.stop()
+	defer context.AfterFunc(ctx, r.close)()
+	var upload sync.WaitGroup
+	upload.Go(func() { r.endDirection(r.server, r.client, copyAll(r.server, r.client)) })
+	r.endDirection(r.client, r.server, copyAll(r.client, r.server))
+	upload.Wait()
+	// A peer that has finished sending may still have refused what the other one sent.
+	if r.server.hasFailed.Load() {
+		r.resetAfterDelivery(r.client)
+	} else if r.client.hasFailed.Load() {
+		r.resetAfterDelivery(r.server)
 	}
-	if r.endedCount.Add(1) == 2 {
-		close(r.done)
-		return
-	}
-	r.watchHalfClosed(src, errors.Is(err, errWriteFailed))
 }
 
-// watchHalfClosed waits for the remaining direction to end. It closes the relay if the peer of finished has gone,
-// which the kernel's keep-alive probes reveal, or if no bytes pass for a whole interval after the server has finished
-// or a write has failed.
-func (r *relay) watchHalfClosed(finished *net.TCPConn, writeFailed bool) {
-	requireData := finished == r.server || writeFailed
-	ticker := time.NewTicker(r.checkInterval)
-	defer ticker.Stop()
-	r.hadData.Store(true)
-	for {
-		select {
-		case <-r.done:
-			return
-		case <-ticker.C:
-		}
-		isActive := r.hadData.Swap(false)
-		// A server that reads slowly is not a silent client. After a failed write, however, nothing reads from finished,
-		// which may therefore be stuck in a write of its own forever.
-		if !writeFailed && r.isUploading.Load() {
-			isActive = true
-			r.hadData.Store(true) // the write may end just before the next check
-		}
-		if requireData && !isActive || !requireData && isBroken(finished) {
-			r.close()
-		}
+// stop leaves the connections to the caller.
+func (r *relay) stop() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isOver.Store(true)
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
+
+// endDirection passes on to dst how copying from src has ended.
+func (r *relay) endDirection(dst, src *end, err error) {
+	r.recordActivity()
+	switch {
+	case errors.Is(err, errWriteFailed): // the other direction still delivers what dst has sent
+	case errors.Is(err, net.ErrClosed):
+		r.close()
+	case errors.Is(err, io.EOF) && !src.wasAborted():
+		dst.closeWrite()
+		r.recordActivity() // with TLS, that may have taken a while
+		src.hasFinished.Store(true)
+	default:
+		src.hasFailed.Store(true)
+		r.resetAfterDelivery(dst)
+	}
+}
+
+// resetAfterDelivery resets both connections once dst has received what was written to it, because a reset discards
+// unsent bytes. If dst stops reading, check ends the wait.
+func (r *relay) resetAfterDelivery(dst *end) {
+	for delay := time.Millisecond; !r.isOver.Load() && dst.unackedBytes() > 0; {
+		time.Sleep(delay)
+		delay = min(2*delay, maxDeliveryPollInterval)
+	}
+	r.reset()
+}
+
+// reset aborts both connections, so that a truncated stream does not look complete.
+func (r *relay) reset() {
+	if !r.isOver.Swap(true) {
+		r.client.reset()
+		r.server.reset()
 	}
 }
 
 func (r *relay) close() {
-	_ = r.client.Close()
-	_ = r.server.Close()
+	if !r.isOver.Swap(true) {
+		_ = r.server.stream.Close()
+		_ = r.client.stream.Close() // last, because with TLS it may block
+	}
 }
 
-// beginWrite records that bytes have arrived and are being written, until endWrite. isUpload is true if they go to
-// the server.
-func (r *relay) beginWrite(isUpload bool) {
-	if isUpload {
-		r.isUploading.Store(true)
+// recordActivity notes that the connection has made progress, and schedules a check.
+func (r *relay) recordActivity() {
+	if r.hadData.Load() {
+		return
 	}
-	if !r.hadData.Load() {
-		r.hadData.Store(true)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hadData.Store(true)
+	if r.timer == nil {
+		r.timer = time.AfterFunc(r.checkInterval, r.check)
 	}
+}
+
+// check ends the relay if nothing has moved for a whole interval, and either a peer has gone or the server has finished
+// and all bytes have been delivered.
+func (r *relay) check() {
+	if finish := r.inspect(); finish != nil {
+		finish()
+	}
+}
+
+// inspect returns the function that must end the relay now, or else schedules the next check if one is needed.
+func (r *relay) inspect() (finish func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isOver.Load() {
+		return nil
+	}
+	toClient := r.client.inspect()
+	toServer := r.server.inspect()
+	outputs := [2]output{toClient, toServer}
+	hasMoved := r.hadData.Swap(false) || outputs != r.lastOutputs
+	r.lastOutputs = outputs
+	isWriting := toClient.isWriting || toServer.isWriting
+	switch {
+	case hasMoved:
+	case r.client.hasFailed.Load() || r.server.hasFailed.Load():
+		return r.reset
+	case isWriting:
+	case r.server.hasFinished.Load() && toClient.unackedBytes == 0:
+		return r.close
+	case !r.client.hasFinished.Load() && !r.server.hasFinished.Load():
+		r.timer = nil // both directions wait in a read, which reports any failure
+		return nil
+	}
+	r.timer.Reset(r.checkInterval)
+	return nil
+}
+
+// beginWrite records that bytes have arrived and are being written to dst, until dst.endWrite.
+func (r *relay) beginWrite(dst *end) {
+	dst.writeMu.Lock()
+	r.recordActivity()
 	r.onData()
 }
 
-func (r *relay) endWrite(isUpload bool) {
-	if isUpload {
-		r.isUploading.Store(false)
-	}
-}
-
-// copy moves bytes until it fails with io.EOF, errWriteFailed or a read error.
-func (r *relay) copy(dst, src *net.TCPConn) error {
-	reader, writer := socket.WithRawSyscalls(src), socket.WithRawSyscalls(dst)
-	buf := make([]byte, smallBufferBytes)
-	for {
-		n, err := r.copyOnce(writer, reader, buf, dst == r.server)
-		if err == nil && n == len(buf) {
-			err = r.copyBulk(dst, src)
-		}
-		if err != nil {
-			return err
-		}
-	}
+// write writes p to dst, or returns errWriteFailed.
+func (r *relay) write(dst *end, p []byte) error {
+	r.beginWrite(dst)
+	_, err := dst.stream.Write(p)
+	return dst.endWrite(err)
 }
 
 // copyOnce reads once into buf, and writes what it got.
-func (r *relay) copyOnce(dst, src net.Conn, buf []byte, isUpload bool) (int, error) {
-	n, err := src.Read(buf)
+func (r *relay) copyOnce(dst, src *end, buf []byte) (int, error) {
+	n, err := src.stream.Read(buf)
 	if n > 0 {
-		r.beginWrite(isUpload)
-		defer r.endWrite(isUpload)
-		if _, err := dst.Write(buf[:n]); err != nil {
-			return 0, errWriteFailed
+		if err := r.write(dst, buf[:n]); err != nil {
+			return 0, err
 		}
 	}
 	return n, err
-}
-
-var largeBuffers = sync.Pool{New: func() any { return new([largeBufferBytes]byte) }}
-
-// copyBuffered copies through a large buffer for as long as src has bytes to read.
-func (r *relay) copyBuffered(dst, src *net.TCPConn) error {
-	buf := largeBuffers.Get().(*[largeBufferBytes]byte)
-	defer largeBuffers.Put(buf)
-	for hasInput(src) {
-		if _, err := r.copyOnce(dst, src, buf[:], dst == r.server); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -111,8 +111,9 @@ func TestBufferedBulkCopy(t *testing.T) {
 	var peers sync.WaitGroup
 	peers.Go(func() { sendInPieces(t, sender, data, rand.New(rand.NewPCG(1, 1))) })
 	peers.Go(func() { expectStream(t, receiver, data) })
-	r := &relay{onData: func() {}}
-	for AwaitData(src) == nil && r.copyBuffered(dst, src) == nil {
+	r := newRelay(src, dst, func() {}, time.Hour)
+	defer r.stop()
+	for AwaitData(src) == nil && r.copyBuffered(r.server, r.client) == nil {
 	}
 	_ = dst.CloseWrite()
 	peers.Wait()

@@ -29,25 +29,39 @@ func AwaitData(c *net.TCPConn) error {
 }
 
 // hasInput reports whether a read from c would return at once. Unlike a peek, it leaves a pending error for that read.
-func hasInput(c *net.TCPConn) (ready bool) {
-	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails only if closed, which the next read reports
-			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-			ready = n > 0
-		})
-	}
+func hasInput(c syscall.Conn) (ready bool) {
+	withDescriptor(c, func(fd uintptr) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		ready = n > 0
+	})
 	return ready
 }
 
-// isBroken reports whether c is closed or has a pending error, such as a reset by its peer.
-func isBroken(c *net.TCPConn) (broken bool) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return true
-	}
-	err = raw.Control(func(fd uintptr) {
-		errno, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR)
-		broken = err != nil || errno != 0
+// isConnected reports whether at least one direction of c is still open.
+func isConnected(c syscall.Conn) (connected bool) {
+	withDescriptor(c, func(fd uintptr) {
+		_, err := syscall.Getpeername(int(fd))
+		connected = err == nil
 	})
-	return broken || err != nil
+	return connected
+}
+
+// takeFatalError returns and clears the error that has ended c, unless a read or a write has already reported it.
+func takeFatalError(c syscall.Conn) (fatal error) {
+	if isConnected(c) {
+		return nil // any pending error is transient, such as an ICMP message
+	}
+	withDescriptor(c, func(fd uintptr) {
+		if errno, _ := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR); errno != 0 {
+			fatal = syscall.Errno(errno)
+		}
+	})
+	return fatal
+}
+
+// withDescriptor calls f with the descriptor of c, unless c is closed.
+func withDescriptor(c syscall.Conn, f func(fd uintptr)) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(f)
+	}
 }
