@@ -16,5 +16,6 @@ func listSurface() []string {
 	// The metrics are only described, never collected, so their collectors need no data sources.
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.DescribeMetrics(obs.NewRegistry("edge"), &metrics.Collector{}, metrics.NewWakeHistogram(),
-			metrics.HealthCollector(nil), metrics.NewWorkersGauge(nil), metrics.PortsCollector(nil)))
+			metrics.HealthCollector(nil), metrics.NewWorkersGauge(nil), metrics.PortsCollector(nil),
+			metrics.StallCollector(nil)))
 }

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -43,6 +44,9 @@ const (
 	pingIdleTime          = 15 * time.Second
 	pingTimeout           = 5 * time.Second
 	http2WriteByteTimeout = 10 * time.Second
+	// http2MaxFrameBytes is the size of the largest frame that a server with a StreamWindow accepts. Each connection
+	// keeps a buffer for the largest one that it has received. The value is the protocol's default.
+	http2MaxFrameBytes = 16 << 10
 	// shutdownIdleDelay is how long a server that is shutting down must have had no request in progress before
 	// it closes its connections.
 	shutdownIdleDelay = 100 * time.Millisecond
@@ -60,6 +64,10 @@ type Options struct {
 	IdleTimeout time.Duration
 	// MaxStreams is how many requests one HTTP/2 connection may have open; 0 means 250.
 	MaxStreams int
+	// StreamWindow, if set, is how many bytes of a request body an HTTP/2 client may send before the handler reads
+	// them. The connection's window then covers all streams, so a body that nobody reads never blocks another, and the
+	// handler must limit how many it leaves unread. With 0, all streams of a connection share 1 MiB.
+	StreamWindow int
 	// PeerSilence is the timeout for an unresponsive HTTP/2 peer, such as a suspended process. The connection
 	// is closed if the peer accepts no data, or leaves a ping unacknowledged, for this long. Zero means 10 s
 	// and 5 s respectively; a negative value means no limit.
@@ -153,6 +161,12 @@ func (o *Options) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
 		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingIdleTime, PingTimeout: pingTimeout,
 		WriteByteTimeout: http2WriteByteTimeout,
+	}
+	if o.StreamWindow > 0 {
+		c.MaxReceiveBufferPerStream = o.StreamWindow
+		// One window more, because net/http returns small amounts of the connection's window late.
+		c.MaxReceiveBufferPerConnection = int(min(int64(o.MaxStreams+1)*int64(o.StreamWindow), math.MaxInt32))
+		c.MaxReadFrameSize = http2MaxFrameBytes
 	}
 	switch {
 	case o.PeerSilence < 0:

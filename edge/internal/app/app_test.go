@@ -34,7 +34,7 @@ func testOptions(t *testing.T) app.Options {
 			QueueAPIURLs: []string{"http://" + unreachableAddr}, BusURLs: []string{"nats://" + unreachableAddr},
 		},
 		Access: app.Access{CorsAllowOrigin: "*"},
-		Sync:   app.Sync{MaxBodyBytes: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10},
+		Sync:   app.Sync{MaxBodyBytes: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10, MaxStalledBytes: 1 << 20},
 		Async: app.Async{
 			EnableDelivery: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBodyBytes: 1 << 20, MaxSubmissions: 10,
 			MaxSubmissionBytes: 1 << 20, EventConcurrency: 10,

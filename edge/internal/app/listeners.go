@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -38,6 +39,7 @@ func (a *App) buildServers() {
 	// Uploads are limited only in number. They are streamed, so they reserve no bytes, and the byte limit is
 	// 0.
 	uploadBudget := message.NewBudget(options.Async.MaxUploads, 0, quotaRule)
+	stallBudget := stall.NewBudget(options.Sync.MaxStalledBytes, a.log)
 	requestCounts := &counters.Requests{}
 	var eventLoops *eventloop.Loops // nil if the event loop is disabled or unsupported
 	registry := obs.NewRegistry("edge")
@@ -53,7 +55,7 @@ func (a *App) buildServers() {
 		DelegatedEventCounts: a.eventPublisher.DelegationCounts,
 	})
 	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),
-		metrics.NewWorkersGauge(a.workerHub.ConnCount))
+		metrics.NewWorkersGauge(a.workerHub.ConnCount), metrics.StallCollector(stallBudget.Stats))
 	metricsHandler := obs.Handler(registry, a.log)
 
 	if options.Traffic.ShedLoad {
@@ -71,7 +73,7 @@ func (a *App) buildServers() {
 		OperatorKeys: a.operatorKeys, RequestLimits: options.Listen.requestLimits(), MaxBodyBytes: options.Sync.MaxBodyBytes,
 		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
 		FunctionTableSynced:    a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
-		AccessLog: accessLog, LoadShedder: a.loadShedder,
+		AccessLog: accessLog, LoadShedder: a.loadShedder, StallBudget: stallBudget,
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,
 		HealthIssues: a.healthChecker.Issues, FunctionSummaries: a.healthChecker.Summaries,
@@ -179,7 +181,7 @@ func (a *App) buildServers() {
 	}
 	publicOptions := serve.Options{
 		Name: "public", Handler: markActive(api.PublicHandler()), Log: a.log, MaxConns: options.Listen.MaxConnections,
-		IdleTimeout: options.Listen.IdleTimeout,
+		IdleTimeout: options.Listen.IdleTimeout, StreamWindow: stall.RequestWindow,
 		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
 		// well above them, so that an oversized request gets the edge's error response. The response of
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.

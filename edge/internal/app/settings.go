@@ -127,6 +127,7 @@ type Sync struct {
 	MaxBodyBytes          int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Maximum size of a sync call's request body or an uploaded file, in bytes. Larger requests get 413. SlimFaas/MaxBodySize overrides it for a function's calls."`
 	MaxPendingPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Maximum requests per function that may wait for a replica, as during a cold start. Further requests get 503."`
 	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Maximum requests across all functions that may wait for a replica. Further requests get 503."`
+	MaxStalledBytes       int64 `env:"MAX_STALLED_BYTES" envDefault:"134217728" doc:"Memory budget for stalled HTTP/2 streams, in bytes. An upload that nobody reads counts as up to 512 KiB, and so does a gRPC response that its caller does not read. Beyond the budget, the newest stalled streams of the caller that has the most get 503 or are reset."`
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
 	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit."`
 	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
@@ -204,7 +205,7 @@ type Drain struct {
 func (s *Sync) Validate() error {
 	err := requirePositive(map[string]int64{
 		"MAX_BODY_BYTES": s.MaxBodyBytes, "PARKED_PER_FUNCTION": int64(s.MaxPendingPerFunction),
-		"PARKED_TOTAL": int64(s.MaxPendingTotal),
+		"PARKED_TOTAL": int64(s.MaxPendingTotal), "MAX_STALLED_BYTES": s.MaxStalledBytes,
 	})
 	if s.CallerIdleTimeout != 0 && s.CallerIdleTimeout < time.Second {
 		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or at least 1s",

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
@@ -77,7 +78,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		AccessRules: access.Rules{
 			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
 			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
-		}, RequestCounters: e.RequestCounters,
+		}, RequestCounters: e.RequestCounters, StallBudget: stall.NewBudget(128<<20, log),
 	}
 	if config.ConfigureAPI != nil {
 		config.ConfigureAPI(&apiOptions)
@@ -95,6 +96,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	serverOptions := serve.Options{
 		// Plain enables the fast path.
 		Name: "public", Handler: api.PublicHandler(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
+		StreamWindow: stall.RequestWindow,
 	}
 	if config.FastPath {
 		e.Loops = eventloop.New(eventloop.Options{

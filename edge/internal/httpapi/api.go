@@ -39,6 +39,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -76,6 +77,8 @@ type Options struct {
 	// Either may be nil.
 	AccessLog   *accesslog.Log
 	LoadShedder *shed.Shedder
+	// StallBudget limits the memory of stalled HTTP/2 streams. If it is nil, there is no limit.
+	StallBudget *stall.Budget
 	// Logger receives warnings about the edge's configuration. It may be nil.
 	Logger *slog.Logger
 	// Tracer creates a span for each request. It may be nil.

@@ -6,6 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -42,6 +43,7 @@ type RequestInfo struct {
 	span              tracing.RequestSpan
 	bodyLimit         message.Limit  // the maximum size of the request body
 	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
+	stallStream       *stall.Stream  // nil unless the request is an HTTP/2 stream that may stall
 	wasShed           bool           // the request was refused because of CPU overload
 
 	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the

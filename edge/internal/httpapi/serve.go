@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -23,6 +25,10 @@ func (a *API) InternalHandler() http.Handler {
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
 	info := &RequestInfo{}
 	r = a.beginRequest(w, r, info, onInternalListener)
+	if a.StallBudget != nil && stall.MayStall(r) {
+		a.runHandler(r, info, a.dispatchWithinStallBudget)
+		return
+	}
 	a.runHandler(r, info, a.dispatch)
 }
 
@@ -56,6 +62,10 @@ func (a *API) runHandler(r *http.Request, info *RequestInfo, h Handler) {
 // the request's context is done.
 func (a *API) dispatch(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	w = a.resolveRequest(w, r, info)
+	if info.stallStream != nil {
+		// Unlike QuotaKey, this tells internal callers apart, so that one cannot displace the others.
+		info.stallStream.SetCaller(quota.CallerOf(info.KeyHolder, info.Caller.Addr))
+	}
 	if w != nil && a.authorize(w, r, info) {
 		a.handlers[info.Family](w, r, info)
 	}

@@ -1,0 +1,99 @@
+package stall_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+type endlessBody struct{}
+
+func (endlessBody) Read(p []byte) (int, error) { return len(p), nil }
+
+func h2c() *http.Protocols {
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	return &protocols
+}
+
+// startEdge starts an edge in front of a gRPC server with Go's default windows, which one unread request uses up.
+func startEdge(t *testing.T) *edgetest.Edge {
+	app := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		switch r.URL.Path {
+		case "/unread":
+			<-r.Context().Done()
+		case "/feed":
+			_, _ = io.Copy(w, endlessBody{})
+		default:
+			_, _ = io.Copy(w, r.Body)
+		}
+	}))
+	app.Config.Protocols = h2c()
+	app.Start()
+	t.Cleanup(app.Close)
+	return edgetest.Start(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.MaxBodyBytes = 1 << 30 }},
+		app.Listener.Addr().String())
+}
+
+func connect(t *testing.T, edge *edgetest.Edge) *http.ClientConn {
+	transport := &http.Transport{Protocols: h2c(), HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}}
+	conn, err := transport.NewClientConn(t.Context(), "http", edge.Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func call(ctx context.Context, conn *http.ClientConn, path string, body io.Reader) (*http.Response, error) {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://app.example.com"+path, body)
+	r.Header.Set("Content-Type", "application/grpc")
+	return conn.RoundTrip(r)
+}
+
+func awaitStalled(t *testing.T, edge *edgetest.Edge, streamCount int64) {
+	t.Helper()
+	testkit.Eventually(t, 20*time.Second, "the streams to stall", func() bool {
+		stalledBytes, _ := edge.API.StallBudget.Stats()
+		return stalledBytes == streamCount*stall.RequestWindow
+	})
+}
+
+func checkEcho(t *testing.T, conn *http.ClientConn) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Stretch(20*time.Second))
+	defer cancel()
+	sent := strings.Repeat("0123456789", 200_000)
+	resp, err := call(ctx, conn, "/echo", strings.NewReader(sent))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != sent {
+		t.Errorf("got %d bytes, %v", len(got), err)
+	}
+}
+
+func TestUnreadResponsesBlockNoOtherStream(t *testing.T) {
+	t.Parallel()
+	edge := startEdge(t)
+	conn := connect(t, edge)
+	const streamCount = 8
+	for range streamCount {
+		if _, err := call(t.Context(), conn, "/feed", strings.NewReader("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	awaitStalled(t, edge, streamCount)
+	checkEcho(t, conn)
+}

@@ -1,0 +1,280 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+const (
+	stalledStreamCost = 512 << 10
+	// stalledStreamCapacity is how many streams the default of EDGE_MAX_STALLED_BYTES holds.
+	stalledStreamCapacity = 256
+)
+
+// stallFixture is an edge with the default budget, a gRPC function "app", and a function "never" that never starts.
+type stallFixture struct {
+	*cluster.Cluster
+	t *testing.T
+}
+
+func startStallFixture(t *testing.T) stallFixture {
+	app := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		controller := http.NewResponseController(w)
+		_ = controller.Flush()
+		if r.URL.Path == "/feed" {
+			_, _ = io.Copy(w, endlessBody{})
+			return
+		}
+		for b := make([]byte, 1); ; _ = controller.Flush() {
+			if _, err := io.ReadFull(r.Body, b); err != nil {
+				return
+			}
+			_, _ = w.Write(b)
+		}
+	}))
+	app.Config.Protocols = &http.Protocols{}
+	app.Config.Protocols.SetHTTP1(true)
+	app.Config.Protocols.SetUnencryptedHTTP2(true)
+	app.Start()
+	t.Cleanup(app.Close)
+	return stallFixture{t: t, Cluster: cluster.Start(t, cluster.Options{
+		Queues: 1,
+		// Raised so that uploads meet the budget for stalled streams first.
+		Env: []string{"EDGE_PARKED_PER_FUNCTION=10000"},
+		Functions: harness.NewRecords(t).FunctionsYAML(
+			harness.Function{Name: "app", DebugURL: app.URL},
+			harness.Function{Name: "never", Env: map[string]string{"START_DELAY_MS": "3600000"}},
+		),
+	})}
+}
+
+type endlessBody struct{}
+
+func (endlessBody) Read(p []byte) (int, error) { return len(p), nil }
+
+// connect opens an HTTP/2 connection to the edge from the given address.
+func (f stallFixture) connect(source string) *http.ClientConn {
+	transport := &http.Transport{
+		DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}).DialContext,
+		Protocols:   &http.Protocols{}, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
+	}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	conn, err := transport.NewClientConn(f.t.Context(), "http", strings.TrimPrefix(f.URL(0), "http://"))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	f.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func (f stallFixture) post(
+	ctx context.Context, conn *http.ClientConn, path, contentType string, body io.Reader,
+) (*http.Response, error) {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, f.URL(0)+"/function/"+path, body)
+	r.Header.Set("Content-Type", contentType)
+	return conn.RoundTrip(r)
+}
+
+// echo makes a short gRPC call.
+func (f stallFixture) echo(conn *http.ClientConn) {
+	f.t.Helper()
+	ctx, cancel := context.WithTimeout(f.t.Context(), testkit.Stretch(20*time.Second))
+	defer cancel()
+	resp, err := f.post(ctx, conn, "app/echo", "application/grpc", strings.NewReader("hello"))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "hello" {
+		f.t.Fatalf("echo: %d %q, %v", resp.StatusCode, body, err)
+	}
+}
+
+// counts returns the number of streams that are stalled, and that have been evicted.
+func (f stallFixture) counts() (stalled, evicted int) {
+	_, text, err := f.Get(0, "/metrics")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return f.numberAfter("slimfaas_edge_stalled_bytes", text) / stalledStreamCost,
+		f.numberAfter("slimfaas_edge_stalled_streams_evicted_total", text)
+}
+
+func (f stallFixture) awaitCounts(wantStalled, wantEvicted int, meanwhile func()) {
+	f.t.Helper()
+	f.Eventually(40*time.Second, "the streams to stall", func() error {
+		meanwhile()
+		if stalled, evicted := f.counts(); stalled != wantStalled || evicted != wantEvicted {
+			return fmt.Errorf("%d stalled and %d evicted, want %d and %d", stalled, evicted, wantStalled, wantEvicted)
+		}
+		return nil
+	})
+}
+
+// peakMiB returns the most memory that the edge has used so far.
+func (f stallFixture) peakMiB() int {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", f.PID("edge-0")))
+	if err != nil {
+		f.t.Skip("cannot measure memory:", err)
+	}
+	return f.numberAfter("VmHWM:", status) >> 10
+}
+
+func (f stallFixture) numberAfter(name string, text []byte) int {
+	match := regexp.MustCompile(`(?m)^` + name + `\s+(\S+)`).FindSubmatch(text)
+	if match == nil {
+		f.t.Fatalf("%s is missing", name)
+	}
+	value, _ := strconv.ParseFloat(string(match[1]), 64)
+	return int(value)
+}
+
+func TestOneCallerHolds250StalledUploads(t *testing.T) {
+	f := startStallFixture(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	var uploads sync.WaitGroup
+	defer uploads.Wait()
+	defer cancel()
+	conn := f.connect("127.0.0.66")
+	upload := func() { _, _ = f.post(ctx, conn, "never/x", "text/plain", endlessBody{}) }
+	for range 249 {
+		uploads.Go(upload)
+	}
+	f.awaitCounts(249, 0, func() {})
+	f.echo(conn) // the connection's last stream
+	uploads.Go(upload)
+	f.awaitCounts(250, 0, func() {})
+	cancel()
+	f.awaitCounts(0, 0, func() {})
+}
+
+func TestStalledStreamsStayWithinBudget(t *testing.T) {
+	const streamsPerConn = 100 // half of each kind
+	streamsPerKind := 200
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		streamsPerKind = 2000
+	}
+	f := startStallFixture(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	var streams sync.WaitGroup
+	defer streams.Wait()
+	defer cancel()
+	var refusedCount atomic.Int64
+	feeds := make(chan io.Reader, streamsPerKind)
+	modestCaller := f.connect("127.0.0.77")
+	f.echo(modestCaller)
+	for i := range 2 * streamsPerKind / streamsPerConn {
+		conn := f.connect(fmt.Sprint("127.0.0.", 66+i%4))
+		for range streamsPerConn / 2 {
+			streams.Go(func() {
+				// An error means that the stream was reset before its header was read.
+				if resp, err := f.post(ctx, conn, "app/feed", "application/grpc", strings.NewReader("x")); err == nil {
+					feeds <- resp.Body
+				}
+			})
+			streams.Go(func() {
+				resp, err := f.post(ctx, conn, "never/x", "text/plain", endlessBody{})
+				if err != nil {
+					if ctx.Err() == nil {
+						t.Errorf("an upload failed without a response: %v", err)
+					}
+					return
+				}
+				defer resp.Body.Close()
+				body, _ := io.ReadAll(resp.Body)
+				if ctx.Err() == nil && (resp.StatusCode != 503 || !strings.Contains(string(body), "EDGE_MAX_STALLED_BYTES")) {
+					t.Errorf("an upload got %d %s", resp.StatusCode, body)
+				}
+				refusedCount.Add(1)
+			})
+		}
+	}
+	excess := 2*streamsPerKind - stalledStreamCapacity
+	f.awaitCounts(stalledStreamCapacity, excess, func() { f.echo(modestCaller) })
+
+	// The newest stream of all displaces one of a larger user, and can be resumed.
+	feed, err := f.post(ctx, modestCaller, "app/feed", "application/grpc", strings.NewReader("x"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.awaitCounts(stalledStreamCapacity, excess+1, func() { f.echo(modestCaller) })
+	if _, err := io.CopyN(io.Discard, feed.Body, 4<<20); err != nil {
+		t.Errorf("the stream of the modest caller: %v", err)
+	}
+	_ = feed.Body.Close()
+	peak := f.peakMiB()
+	t.Logf("%d streams offered, %d evicted, %d of them uploads with 503; peak memory %d MiB",
+		2*streamsPerKind, excess+1, refusedCount.Load(), peak)
+	if peak >= 400 {
+		t.Errorf("the edge used %d MiB, want less than 400", peak)
+	}
+
+	// Every evicted stream ends for its caller, instead of hanging.
+	resetCount := int64(streamsPerKind - len(feeds))
+	for len(feeds) > 0 {
+		if _, err := io.CopyN(io.Discard, <-feeds, 128<<10); err != nil {
+			resetCount++
+		}
+	}
+	f.Eventually(20*time.Second, "the evicted streams to end", func() error {
+		if ended := resetCount + refusedCount.Load(); ended < int64(excess+1) {
+			return fmt.Errorf("%d of %d have ended", ended, excess+1)
+		}
+		return nil
+	})
+}
+
+func TestQuietStreamsDoNotCountAsStalled(t *testing.T) {
+	const streamsPerConn = 100
+	streamCount := 500
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		streamCount = 5000
+	}
+	f := startStallFixture(t)
+	type stream struct {
+		io.Reader
+		io.Writer
+	}
+	var streams []stream
+	for range streamCount / streamsPerConn {
+		conn := f.connect("127.0.0.66")
+		for range streamsPerConn {
+			body, bodyWriter := io.Pipe()
+			defer bodyWriter.Close()
+			resp, err := f.post(t.Context(), conn, "app/echo", "application/grpc", body)
+			if err != nil || resp.StatusCode != http.StatusOK {
+				t.Fatalf("stream %d: %v, %v", len(streams), resp, err)
+			}
+			streams = append(streams, stream{resp.Body, bodyWriter})
+		}
+	}
+	testkit.Consistently(t, time.Second, "no stream counts as stalled", func() bool {
+		stalled, evicted := f.counts()
+		return stalled == 0 && evicted == 0
+	})
+	for i, s := range streams {
+		b := []byte{'x'}
+		_, _ = s.Write(b)
+		if _, err := io.ReadFull(s, b); err != nil {
+			t.Fatalf("stream %d: %v", i, err)
+		}
+	}
+	t.Logf("%d quiet streams; peak memory %d MiB", streamCount, f.peakMiB())
+}
