@@ -16,9 +16,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
+// The limits of the edge's pool for replicas. Options explains them.
+const (
+	maxIdlePerAddress      = 512
+	idleConnTimeout        = 1500 * time.Millisecond
+	maxResponseHeaderBytes = 64 << 10
+)
+
 // New returns a Pool with the edge's default limits.
 func New() *Pool {
-	return NewPool(Options{MaxIdlePerAddress: 512, IdleTimeout: 1500 * time.Millisecond, MaxHeaderBytes: 64 << 10})
+	return NewPool(Options{
+		MaxIdlePerAddress: maxIdlePerAddress, IdleTimeout: idleConnTimeout, MaxHeaderBytes: maxResponseHeaderBytes,
+	})
 }
 
 // readBufferSize, in bytes, fits almost every response header and many whole responses.
