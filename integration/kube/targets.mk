@@ -10,6 +10,9 @@ KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):
   $(call demo_as,axaguildev/fibonacci-api:latest,5000) $(call demo_as,axaguildev/fibonacci-batch:latest,5000) \
   $(call demo_as,library/mysql:8.0,3306)
 KUBE_TIMEOUT := 20m
+# KUBE_PREBUILT=dir uses the Kubernetes programs in that directory. KWOK=false leaves out the simulated nodes.
+KWOK ?= true
+kube_cluster_flags = -kwok=$(KWOK) -prebuilt "$(KUBE_PREBUILT)" -logs 4000 -components ../components
 # The upgrade runs last, because the next test would have to replace all of our pods again.
 kube_e2e = $(root)/bin/kube-e2e.test -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
 kube_last := ^TestChangesUnderLoad
@@ -27,7 +30,7 @@ e2e-kube: kube-packages build ## test the installation on a local Kubernetes clu
 	@cd integration/kube && GOWORK=off go build -o $(root)/bin/tier ./cmd/tier
 	@cd integration/kube && GOWORK=off go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
-	  $(root)/bin/kubecluster -kwok -logs 4000 -components ../components $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
+	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
 e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: KUBE_TIMEOUT := 3h
 e2e-kube-full: export HELM := $(CURDIR)/bin/helm

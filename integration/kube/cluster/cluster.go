@@ -45,6 +45,9 @@ type Options struct {
 	Cache string
 	// Source is the directory of the Go modules from which the Kubernetes components are built.
 	Source string
+	// Prebuilt, if not empty, is a directory with etcd, coredns, kubelet and the kube-* programs. They are used
+	// instead of the builds from Source.
+	Prebuilt string
 	// Kwok starts kwok (Kubernetes WithOut Kubelet), which simulates the nodes that carry the
 	// annotation kwok.x-k8s.io/node: fake.
 	Kwok bool

@@ -26,15 +26,24 @@ var kubeallComponents = []string{
 }
 
 // buildComponents builds the cluster's binaries, unless they are cached, and returns their directory. The
-// cache is keyed by a hash of the files in c.Source.
+// cache is keyed by a hash of the files in c.Source, and by c.Prebuilt.
 func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	sum, err := hashDir(c.Source)
 	if err != nil {
 		return "", fmt.Errorf("read the components' modules: %w", err)
 	}
-	cacheDir := filepath.Join(c.Cache, sum[:16])
+	cacheKey := sum[:16]
+	if c.Prebuilt != "" {
+		cacheKey += fmt.Sprintf("-%.8x", sha256.Sum256([]byte(c.Prebuilt)))
+	}
+	cacheDir := filepath.Join(c.Cache, cacheKey)
 	if err := os.MkdirAll(cacheDir, 0o755); err != nil { // nothing in the cache is secret
 		return "", fmt.Errorf("make the cache of components: %w", err)
+	}
+	if c.Prebuilt != "" {
+		if err := linkPrebuilt(c.Prebuilt, cacheDir); err != nil {
+			return "", err
+		}
 	}
 	tempDir, err := os.MkdirTemp(cacheDir, "build") // another cluster may be building concurrently
 	if err != nil {
@@ -55,6 +64,9 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		}, " -X ")},
 	} {
 		if component.name == "kwok" && !c.Kwok {
+			continue
+		}
+		if component.name == "kubeall" && c.Prebuilt != "" {
 			continue
 		}
 		binary := filepath.Join(cacheDir, component.name)
@@ -82,6 +94,27 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		}
 	}
 	return cacheDir, nil
+}
+
+// linkPrebuilt links the programs in prebuiltDir into cacheDir, under the names that their source builds have.
+func linkPrebuilt(prebuiltDir, cacheDir string) error {
+	programs := map[string]string{"dns": "coredns"}
+	for _, name := range kubeallComponents {
+		programs[name] = name
+	}
+	for name, program := range programs {
+		target, err := filepath.Abs(filepath.Join(prebuiltDir, program))
+		if err == nil {
+			_, err = os.Stat(target)
+		}
+		if err != nil {
+			return fmt.Errorf("find the prebuilt %s (without -prebuilt, it is built from source): %w", program, err)
+		}
+		if err := os.Symlink(target, filepath.Join(cacheDir, name)); err != nil && !errors.Is(err, os.ErrExist) {
+			return fmt.Errorf("link the prebuilt %s: %w", program, err)
+		}
+	}
+	return nil
 }
 
 // hashDir returns a SHA-256 hash of the names and contents of all files under dir.

@@ -44,6 +44,8 @@ func run(ctx context.Context) (err error) {
 	flag.StringVar(&options.Cache, "cache", filepath.Join(userCacheDir, "slimfaas-e2e"),
 		"directory of the built components")
 	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
+	flag.StringVar(&options.Prebuilt, "prebuilt", "",
+		"directory with etcd, coredns, kubelet and kube-*, to use instead of building them")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
 	flag.BoolVar(&options.StockLimits, "stock-limits", false, "leave the controllers' 20 requests a second")
 	logTailBytes := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
