@@ -301,7 +301,7 @@ func TestKilledComponentRestartsWithinASecond(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.eventually(name+" is back", func() bool { newPID := s.pidOf(name); return newPID > 0 && newPID != before })
-		if elapsed := time.Since(startedAt); elapsed > time.Second {
+		if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(time.Second) {
 			t.Errorf("%s came back after %v", name, elapsed)
 		}
 	}
@@ -524,7 +524,7 @@ func TestSecondSignalSkipsGracePeriod(t *testing.T) {
 	_ = s.cmd.Process.Signal(syscall.SIGINT)
 	s.eventually("the edges are gone", func() bool { return s.pidOf("edge-0") == 0 })
 	s.stopWith(syscall.SIGINT)
-	if elapsed := time.Since(startedAt); elapsed > 4*time.Second {
+	if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(4*time.Second) {
 		t.Errorf("took %v", elapsed)
 	}
 	if leftoverPIDs := s.stackPIDs(); len(leftoverPIDs) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // TestCalls runs the compatibility cases, and checks delays, cancellation, dead letters, redirects,
@@ -71,7 +72,7 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	async.WaitForFinalState(delayedID, "Succeeded")
 	firstDelivery := async.Records.Requests(t, async.Function)[0]
 	if elapsed := time.UnixMilli(firstDelivery.AtMs).Sub(start); elapsed < 2900*time.Millisecond ||
-		elapsed > 8*time.Second {
+		elapsed > testkit.Stretch(8*time.Second) {
 		t.Errorf("the delayed call ran after %v, want 3 s", elapsed)
 	}
 	runningID := async.Submit(async.Function, "running", "&ms=3000", nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // This test covers a caller's options for a sleeping function (the waiting page, Prefer: wait and Prefer:
@@ -48,14 +49,14 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		browserHeader := http.Header{"Accept": {"text/html"}}
 		status, respHeader, body, elapsed := send("GET", "/function/paged/", browserHeader, "")
 		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") ||
-			elapsed > 2*time.Second {
+			elapsed > testkit.Stretch(2*time.Second) {
 			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
 		waitForOK("/function/paged/", browserHeader, "")
 
 		status, respHeader, body, elapsed = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
 		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") ||
-			elapsed < 900*time.Millisecond || elapsed > 2400*time.Millisecond {
+			elapsed < 900*time.Millisecond || elapsed > testkit.Stretch(2400*time.Millisecond) {
 			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
 		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
@@ -68,7 +69,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		respondAsyncHeader := http.Header{"Prefer": {"respond-async"}}
 		status, respHeader, body, elapsed = send("POST", "/function/durable/in?key=x", respondAsyncHeader, "the body")
 		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" ||
-			respHeader.Get("Preference-Applied") != "respond-async" || elapsed > 2*time.Second {
+			respHeader.Get("Preference-Applied") != "respond-async" || elapsed > testkit.Stretch(2*time.Second) {
 			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
 		c.Eventually(20*time.Second, "the call is delivered", func() error {
@@ -127,13 +128,13 @@ func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
 	) {
 		start := time.Now()
 		p := harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if elapsed := time.Since(start); elapsed < 29*time.Second || elapsed > 45*time.Second ||
+		if elapsed := time.Since(start); elapsed < 29*time.Second || elapsed > testkit.Stretch(45*time.Second) ||
 			!strings.Contains(p.Detail, "no-such-host.invalid") {
 			t.Errorf("after %v: %+v; want the function's last output in the detail", elapsed, p)
 		}
 		start = time.Now()
 		harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if elapsed := time.Since(start); elapsed > 2*time.Second {
+		if elapsed := time.Since(start); elapsed > testkit.Stretch(2*time.Second) {
 			t.Errorf("the next caller waited %v", elapsed)
 		}
 		start = time.Now()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // One external caller tries to exhaust each resource of an edge in turn, and other callers must be
@@ -88,7 +89,7 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 					start := time.Now()
 					status, body, err := sendNoWait(t.Context(), client, call.method, c.URL(0)+call.path)
 					if elapsed := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) ||
-						elapsed > time.Second {
+						elapsed > testkit.Stretch(time.Second) {
 						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, elapsed)
 					}
 				}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // One external caller tries to exhaust the queue with delayed calls, idempotency keys, large bodies, kept
@@ -125,7 +126,7 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 					status, body, err := sendNoWaitWithKey(t.Context(), call.client, call.method, c.URL(0)+call.path, call.key)
 					elapsed := time.Since(start)
 					maxLatency = max(maxLatency, elapsed)
-					if err != nil || status != call.status || elapsed > time.Second {
+					if err != nil || status != call.status || elapsed > testkit.Stretch(time.Second) {
 						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, elapsed)
 					}
 				}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // A function's only replica is down for a second while it is still listed as ready. No byte of a call can
@@ -54,7 +55,7 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			string(body) != "hello" {
 			t.Errorf("a call while the replica was away: %d %s, %v", status, body, err)
 		}
-		if elapsed := time.Since(start); elapsed < 500*time.Millisecond || elapsed > 5*time.Second {
+		if elapsed := time.Since(start); elapsed < 500*time.Millisecond || elapsed > testkit.Stretch(5*time.Second) {
 			t.Errorf("it was away for a second, and the call took %v", elapsed)
 		}
 		status, body, err := c.Do(0, "GET", "/function/gone/x", http.Header{"Prefer": {"wait=5"}}, nil)
@@ -77,7 +78,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			t.Errorf("a wrong port: %d %s, %v", status, body, err)
 		}
 		start = time.Now()
-		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 || time.Since(start) > time.Second {
+		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 ||
+			time.Since(start) > testkit.Stretch(time.Second) {
 			t.Errorf("after the replica is known to be unreachable: %d %s, %v, after %v", status, body, err, time.Since(start))
 		}
 	})

@@ -255,7 +255,7 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	c.Eventually(10*time.Second, "a call is accepted without it", func() error {
 		start := time.Now()
 		a := load.submitCall()
-		if elapsed := time.Since(start); elapsed > 8*time.Second {
+		if elapsed := time.Since(start); elapsed > testkit.Stretch(8*time.Second) {
 			t.Errorf("a caller waited %v", elapsed)
 		}
 		if a.Outcome != history.OK {
@@ -267,7 +267,7 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	if currentLeader := c.QueueLeader(0); currentLeader == leader {
 		t.Errorf("%s still leads", leader)
 	}
-	if elapsed > 10*time.Second {
+	if elapsed > testkit.Stretch(10*time.Second) {
 		t.Errorf("calls were accepted again %v after the disk hung, want ≤ 10 s", elapsed)
 	}
 	status, _, err := adminGet(c, leader, "/health")

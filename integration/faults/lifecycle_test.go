@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // A call wakes a function, a second supervisor is refused, and killed processes are restarted. However the
@@ -151,7 +152,7 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	// outcome "unknown" within the timeout. Later calls are rejected immediately.
 	start := time.Now()
 	firstAttempt := harness.Enqueue(c, 0, "work", "1-0", "")
-	if elapsed := time.Since(start); elapsed > 6*time.Second || firstAttempt.Outcome == history.OK {
+	if elapsed := time.Since(start); elapsed > testkit.Stretch(6*time.Second) || firstAttempt.Outcome == history.OK {
 		t.Errorf("without a majority the call got %+v after %v", firstAttempt, elapsed)
 	}
 	c.Eventually(15*time.Second, "calls are refused with outcome none", func() error {

@@ -1,7 +1,6 @@
 package servers
 
 import (
-	"strings"
 	"testing"
 	"time"
 )
@@ -19,12 +18,11 @@ func TestOrdinaryServers(t *testing.T) {
 		name: "patient", versionCommand: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`,
 	}
 	shortTimeoutServer, rateLimitedServer := nodeServer, nodeServer
-	shortTimeoutServer.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`
+	// A shorter timeout would expire on a loaded machine, where a dozen servers start at the same time.
+	shortTimeoutServer.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":4}}'`
 	rateLimitedServer.name = "busy"
 	parityServer, longIdleServer := shortTimeoutServer, shortTimeoutServer
 	parityServer.name, longIdleServer.name = "beside", "allowed"
-	// One second is too short while a dozen servers start.
-	parityServer.annotations = strings.Replace(parityServer.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1)
 	longIdleServer.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
 	tests := []serverTest{
 		{"no GET is lost when gunicorn recycles workers", recyclingServer("replaced"), testGETsSurviveWorkerRecycling},

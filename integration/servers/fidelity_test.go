@@ -20,8 +20,8 @@ import (
 // testTimeoutDoesNotInterruptSlowStreams checks that HttpTimeout limits only how long a function may be silent before
 // it responds. A streamed response or an upload may take longer.
 func testTimeoutDoesNotInterruptSlowStreams(t *testing.T, s stack, function string) {
-	s.wakeReplica(t, function) // its HttpTimeout is a second
-	chunkCount := pickSize(15, 60)
+	s.wakeReplica(t, function)
+	chunkCount := pickSize(50, 240) // one every 100 ms, for longer than the function's HttpTimeout of 4 s
 	t.Run("a stream", func(t *testing.T) {
 		t.Parallel()
 		got, err := doRequest(t, http.MethodGet, fmt.Sprintf("%s/stream?lines=%d", s.functionURL(function), chunkCount), nil)

@@ -30,8 +30,8 @@ func allEndpoints(t *testing.T, s stack, function string) []endpoint {
 // SlimFaas.
 func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 	endpoints := allEndpoints(t, s, function)
-	// The pause exceeds the function's HttpTimeout of 3 s.
-	testCallerPauses(t, endpoints, time.Duration(pickSize(3500, 40_000))*time.Millisecond)
+	// The pause exceeds the function's HttpTimeout of 4 s.
+	testCallerPauses(t, endpoints, time.Duration(pickSize(4500, 40_000))*time.Millisecond)
 	t.Run("duplicate chunked encoding", func(t *testing.T) {
 		t.Parallel()
 		checkEndpoints(t, endpoints, func(url string) error {

@@ -98,7 +98,7 @@ func TestOperationsAreRetriedAfterLeaderPauses(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if elapsed := time.Since(startedAt); elapsed > 4*attemptTimeout {
+	if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(4*attemptTimeout) {
 		t.Errorf("took %v with attempts of %v", elapsed, attemptTimeout)
 	}
 	c.nodes[0].proxy.Resume() // the delayed batches reach a node that is no longer the leader
@@ -117,7 +117,7 @@ func TestPausedFollowerCausesNoDelay(t *testing.T) {
 	if _, err := client.Do(timeoutCtx(t, 20*time.Second), acceptOp("id")); err != nil {
 		t.Fatal(err)
 	}
-	if elapsed := time.Since(startedAt); elapsed > 2*time.Second {
+	if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(2*time.Second) {
 		t.Errorf("took %v", elapsed)
 	}
 }
@@ -244,7 +244,7 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 				t.Errorf("reading: %v", err)
 			}
 			callers.Wait()
-			if elapsed := time.Since(startedAt); elapsed < 300*time.Millisecond || elapsed > 3*time.Second {
+			if elapsed := time.Since(startedAt); elapsed < 300*time.Millisecond || elapsed > testkit.Stretch(3*time.Second) {
 				t.Errorf("took %v with a wait of 300 ms", elapsed)
 			}
 			if client.batcher.queuedOps != 0 || client.batcher.queuedBytes != 0 {

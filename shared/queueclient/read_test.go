@@ -109,7 +109,7 @@ func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 	if m, err := s.Receive(); err == nil {
 		t.Errorf("received %v from a paused node", m)
 	}
-	if elapsed := time.Since(startedAt); elapsed > 4*time.Second {
+	if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(4*time.Second) {
 		t.Errorf("a paused node was noticed after %v", elapsed)
 	}
 	_, node = open()

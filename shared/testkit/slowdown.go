@@ -13,8 +13,16 @@ const maxSlowdown = 8
 // Stretch returns a time limit that allows for the machine's current load: limit multiplied by the number of runnable
 // threads per CPU. It returns limit itself while a CPU is free, in virtual time, and on systems other than Linux.
 //
-// Use it for upper bounds on real time, and call it after the measured step.
+// Use it for upper bounds on real time, and call it after the measured step. With SLIMFAAS_FULL set, it returns
+// limit itself, because full runs enforce their time thresholds.
 func Stretch(limit time.Duration) time.Duration {
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		return limit
+	}
+	return stretchForLoad(limit)
+}
+
+func stretchForLoad(limit time.Duration) time.Duration {
 	if isVirtualTime() {
 		return limit
 	}

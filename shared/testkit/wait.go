@@ -37,20 +37,20 @@ func Poll(ctx context.Context, timeout, interval time.Duration, check func() err
 
 var errNotYet = errors.New("the condition is false")
 
-// Await is like Poll, but for a result that must come: on a loaded machine, it keeps polling after the timeout for as
-// long as Stretch allows.
+// Await is like Poll, but for a result that must come: on a loaded machine, it multiplies the timeout by the number
+// of runnable threads per CPU.
 func Await(ctx context.Context, timeout, interval time.Duration, check func() error) error {
 	err := Poll(ctx, timeout, interval, check)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	if extension := Stretch(timeout) - timeout; extension > 0 {
+	if extension := stretchForLoad(timeout) - timeout; extension > 0 {
 		return Poll(ctx, extension, interval, check)
 	}
 	return err
 }
 
-// Eventually polls until condition returns true, and fails the test if that takes longer than Stretch(timeout).
+// Eventually polls until condition returns true, and fails the test if that takes longer than Await allows.
 // description states the condition, such as "the edge is ready".
 func Eventually(t testing.TB, timeout time.Duration, description string, condition func() bool) {
 	t.Helper()

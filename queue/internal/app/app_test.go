@@ -67,6 +67,10 @@ func newCluster(t *testing.T, size int, configure ...func(*Config)) *cluster {
 			},
 			Log: testLog(t),
 		}
+		if size > 1 {
+			// With the default, a leader that is starved of CPU steps down in the middle of a test.
+			config.ElectionTimeout = 2 * time.Second
+		}
 		for _, f := range configure {
 			f(&config)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -92,7 +93,7 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 		t.Fatalf("call %v", call)
 	}
 	retryGrant := edge.nextGrant()
-	if waited := time.Since(start); waited < 990*time.Millisecond || waited > 2500*time.Millisecond {
+	if waited := time.Since(start); waited < 990*time.Millisecond || waited > testkit.Stretch(2500*time.Millisecond) {
 		t.Errorf("the retry came after %s", waited)
 	}
 	if retryGrant.GetTryNumber() != 2 || retryGrant.GetMaxTries() != 2 || retryGrant.GetFence() == grant.GetFence() {
@@ -238,7 +239,7 @@ func TestCallsOfDisconnectedEdgeAreRedelivered(t *testing.T) {
 	disconnectedEdge.cancel()
 	edge := c.attachEdge(leader, "edge-1", "b", 10)
 	grant := edge.nextGrant()
-	if took := time.Since(start); took > 8*time.Second {
+	if took := time.Since(start); took > testkit.Stretch(8*time.Second) {
 		t.Errorf("redelivered after %s", took)
 	}
 	if string(grant.GetId()) != string(id) || grant.GetTryNumber() != 2 {
@@ -262,7 +263,7 @@ func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	oldEdge.nextGrant()
 	start := time.Now()
 	edge := c.attachEdge(leader, "edge-0", "b", 10)
-	if grant := edge.nextGrant(); grant.GetTryNumber() != 2 || time.Since(start) > 2*time.Second {
+	if grant := edge.nextGrant(); grant.GetTryNumber() != 2 || time.Since(start) > testkit.Stretch(2*time.Second) {
 		t.Fatalf("grant %v after %s", grant, time.Since(start))
 	}
 	// welcome is the queue's reply when an edge connects.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -285,7 +286,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 			break
 		}
 	}
-	if took := time.Since(start); took > 700*time.Millisecond {
+	if took := time.Since(start); took > testkit.Stretch(700*time.Millisecond) {
 		t.Errorf("the first queued call was reported after %s", took)
 	}
 	if r := c.submit(edge, &wire.Op{

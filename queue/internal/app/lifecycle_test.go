@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -93,7 +94,7 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 	start := time.Now()
 	shortDelayID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
 	if grant := edge.nextGrant(); !bytes.Equal(grant.GetId(), shortDelayID) || time.Since(start) < 290*time.Millisecond ||
-		time.Since(start) > 5*time.Second {
+		time.Since(start) > testkit.Stretch(5*time.Second) {
 		t.Errorf("granted after %v: %v", time.Since(start), grant)
 	}
 	// A wait time of 0 returns the call's current state at once.

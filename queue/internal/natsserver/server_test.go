@@ -260,7 +260,7 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 		}))
 	start := time.Now()
 	servers[0].ShutDownGracefully()
-	if elapsed := time.Since(start); elapsed > 3*time.Second {
+	if elapsed := time.Since(start); elapsed > testkit.Stretch(3*time.Second) {
 		t.Errorf("lame duck took %s", elapsed)
 	}
 	select {

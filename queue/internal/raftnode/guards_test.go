@@ -377,7 +377,8 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	var proposer sync.WaitGroup
 	proposer.Go(func() {
 		_, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil))
-		if took := time.Since(startedAt); took > proposeTimeout+time.Second || !errors.Is(err, ErrOutcomeUnknown) {
+		took := time.Since(startedAt)
+		if took > proposeTimeout+testkit.Stretch(time.Second) || !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("the caller was answered %v after %v", err, took)
 		}
 	})

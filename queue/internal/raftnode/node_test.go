@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
@@ -304,7 +305,7 @@ func TestProposalsFailInTimeWithoutQuorum(t *testing.T) {
 		})
 	}
 	calls.Wait()
-	if took := time.Since(startedAt); took > proposeTimeout+time.Second {
+	if took := time.Since(startedAt); took > proposeTimeout+testkit.Stretch(time.Second) {
 		t.Errorf("answers took %v", took)
 	}
 	if err := n.ReadBarrier(t.Context()); err == nil {

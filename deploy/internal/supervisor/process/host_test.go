@@ -96,7 +96,7 @@ func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 	startedAt := time.Now()
 	// Without a channel that forces the stop, Stop waits for the whole grace period.
 	p.Stop(nil)
-	if elapsed := time.Since(startedAt); elapsed < 200*time.Millisecond || elapsed > 5*time.Second ||
+	if elapsed := time.Since(startedAt); elapsed < 200*time.Millisecond || elapsed > testkit.Stretch(5*time.Second) ||
 		p.ExitDescription() != "killed by signal: killed" {
 		t.Errorf("%s after %v", p.ExitDescription(), elapsed)
 	}

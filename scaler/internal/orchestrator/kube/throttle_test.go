@@ -17,6 +17,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // scaleRecorder is a Sink that records the replica count and revision of each function.
@@ -130,7 +131,7 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	if err != nil || scaled.DesiredReplicas != 1 {
 		t.Fatalf("%+v %v", scaled, err)
 	}
-	if took := time.Since(startedAt); took < outage || took > outage+3*time.Second {
+	if took := time.Since(startedAt); took < outage || took > outage+testkit.Stretch(3*time.Second) {
 		t.Errorf("the wake took %v", took)
 	}
 	if n := throttledCount.Load(); n == 0 || n > 6 {
