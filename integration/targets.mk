@@ -13,6 +13,11 @@ build-race: bin/race/detector ## build the programs with the race detector into 
 	@$(foreach p,$(PROGRAMS),echo "building bin/race/$(p)" && \
 	  $(race_build_env) go build $(race) -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
+.PHONY: race-cache
+race-cache: bin/race/detector # compile the packages and their tests with the race detector, without linking them
+	@$(race_build_env) go list $(race) -export -test -deps ./edge/... ./queue/... ./scaler/... ./deploy/... ./shared/... \
+	  >/dev/null
+
 .PHONY: unit unit-plain unit-race
 # Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests run on their
 # own, because their elections are sensitive to load.
@@ -56,11 +61,14 @@ integration: build-race ## run the short and long tests with the race detector; 
 	@cd integration && $(race_build_env) SLIMFAAS_BIN=$(root)/bin/race \
 	  go test $(race) -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
 
-.PHONY: chaos fuzz apps
+.PHONY: chaos slow fuzz apps
 chaos_tests := ^Test(Chaos|Workers$$|FullDisk|HungDisk|InvalidDataDirectory|PerCaller|Clients|OrdinaryServers)
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(root)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)
+slow_tests := ^Test(Clients|Chaos(Input|Sessions|ColdCalls|Hundred|Soak|FunctionPorts)|JupyterLab|GeneratedClient)
+slow: RUN := $(slow_tests)
+slow: chaos ## run the tests that exist only at full size
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \
 	  for t in $$(grep -oE "^func $${TARGET:-Fuzz}[A-Za-z0-9_]*" $$f | cut -c6-); do \

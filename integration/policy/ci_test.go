@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,23 +24,12 @@ func readRepoFile(t *testing.T, path string) string {
 func listTestNames(t *testing.T) []string {
 	t.Helper()
 	var names []string
-	addNames := func(pattern *regexp.Regexp, path string) {
-		for _, match := range pattern.FindAllStringSubmatch(readRepoFile(t, path), -1) {
-			names = append(names, match[1])
-		}
+	steps := readRepoFile(t, "integration/compose/compose_test.go")
+	for _, match := range regexp.MustCompile(`\{"(\w+)", test\w+\}`).FindAllStringSubmatch(steps, -1) {
+		names = append(names, match[1])
 	}
-	addNames(regexp.MustCompile(`\{"(\w+)", test\w+\}`), "integration/compose/compose_test.go")
-	testFunction := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
-	for _, module := range []string{"edge", "queue", "scaler", "shared", "deploy", "integration"} {
-		err := fs.WalkDir(os.DirFS(repoRoot), module, func(path string, _ fs.DirEntry, err error) error {
-			if err == nil && strings.HasSuffix(path, "_test.go") {
-				addNames(testFunction, path)
-			}
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, test := range listTests(t) {
+		names = append(names, test.name)
 	}
 	return names
 }
