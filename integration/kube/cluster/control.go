@@ -20,11 +20,18 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 	if err := c.writeCredentials(); err != nil {
 		return err
 	}
-	if err := c.startComponent("etcd", c.binaryPath("etcd"), "--name=e", "--data-dir="+filepath.Join(c.dir, "etcd"),
-		"--log-level=warn", "--unsafe-no-fsync",
+	etcdFlags := []string{
+		"--name=e", "--data-dir=" + filepath.Join(c.dir, "etcd"), "--log-level=warn", "--unsafe-no-fsync",
 		"--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
 		"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
-		"--initial-cluster=e=http://127.0.0.1:2380"); err != nil {
+		"--initial-cluster=e=http://127.0.0.1:2380",
+	}
+	if c.Prebuilt != "" {
+		// The API server cannot ask an etcd older than 3.4.31 for its revision. Without frequent notifications, a
+		// watch that starts at the newest revision fails with "Too large resource version".
+		etcdFlags = append(etcdFlags, "--experimental-watch-progress-notify-interval=200ms")
+	}
+	if err := c.startComponent("etcd", c.binaryPath("etcd"), etcdFlags...); err != nil {
 		return err
 	}
 	if err := c.waitFor(ctx, 30*time.Second, "etcd is healthy",
