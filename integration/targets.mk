@@ -42,9 +42,12 @@ unit-race: bin/race/detector
 quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers|manual)$$')
 processes = go test -vet=off -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
 short_packages := ./e2e ./upgrade ./clients
+# These tests in e2e generate load or inject faults. Without the race detector, they are part of the long tests.
+heavy_e2e_tests := ^Test(Chaos|AcceptedCallsSurviveRepeatedKills|ETagsGrow|LargeBodies|PerCaller)
 integration-plain: build
 	@echo "testing real processes"
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(short_packages) $(quick_packages)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) -skip '$(heavy_e2e_tests)' ./e2e
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(filter-out ./e2e,$(short_packages)) $(quick_packages)
 integration-race: build-race
 	@echo "testing real processes"
 	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(short_packages)
@@ -56,6 +59,7 @@ manual: build ## run the examples in README.md and docs/
 integration-long: build
 	@cd integration && SLIMFAAS_BIN=$(root)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./install ./servers
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) -run '$(heavy_e2e_tests)' ./e2e
 integration: build-race ## run the short and long tests with the race detector; CLUSTERS=n runs n stacks at once
 	@echo "testing real processes"
 	@cd integration && $(race_build_env) SLIMFAAS_BIN=$(root)/bin/race \

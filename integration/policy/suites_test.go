@@ -31,8 +31,8 @@ const (
 
 var suites = []suite{
 	{"test", "test", workspaceDirs, "", "", "./edge/... ./scaler/... ./deploy/... ./shared/..."},
-	{"test", "test", `^integration/(e2e|upgrade|clients)$`, "", "", "short_packages := ./e2e ./upgrade ./clients"},
-	{"test", "test", quickDirs, "", "", "$(short_packages) $(quick_packages)"},
+	{"integration-race", "race", `^integration/(e2e|upgrade|clients)$`, "", "", ":= ./e2e ./upgrade ./clients"},
+	{"test", "test", quickDirs, "", "", "$(short_packages)) $(quick_packages)"},
 	{"manual", "manual", `^integration/manual$`, "", "", "$(processes) ./manual"},
 	{"test-long", "faults", `^integration/faults$`, "", "", "-parallel 128 ./faults"},
 	{"test-long", "faults", `^integration/(install|servers)$`, "", "", "$(processes) ./install ./servers"},
