@@ -237,7 +237,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.RequireKey, spec.KeyHolders = reader.readRequireKey()
 	reader.dropRefusedPorts(&spec)
 	if text, ok := reader.text(AnnotationConfiguration); ok {
-		spec.Configuration = readConfiguration(text, diag)
+		spec.Configuration, spec.SyncTimeoutIsGiven = readConfiguration(text, diag)
 	}
 	if text, ok := reader.text(AnnotationSchedule); ok {
 		spec.Schedule = readSchedule(text, diag)

@@ -97,6 +97,10 @@ func TestScalarAnnotations(t *testing.T) {
 		{"KeepPrefix", "true", func(s specification) any { return s.KeepPrefix }, true, ""},
 		{"ForwardPrefer", "true", func(s specification) any { return s.ForwardPrefer }, true, ""},
 		{"ForwardPrefer", "perhaps", func(s specification) any { return s.ForwardPrefer }, false, "true or false"},
+		{"Configuration", `{"DefaultSync":{"HttpTimeout":120}}`, func(s specification) any {
+			return s.HasExplicitSyncTimeout()
+		}, true, ""},
+		{"Configuration", `{"DefaultSync":{}}`, func(s specification) any { return s.HasExplicitSyncTimeout() }, false, ""},
 		{"PreserveHost", "yes", func(s specification) any { return s.PreserveHost }, true, ""},
 		{"PreserveHost", "perhaps", func(s specification) any { return s.PreserveHost }, false, "true or false"},
 		{"RequireKey", "True", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true []", ""},

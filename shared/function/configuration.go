@@ -41,14 +41,15 @@ func defaultRetries() RetryConfiguration {
 // readConfiguration parses the JSON of SlimFaas/Configuration. A section is one JSON object. Its methods
 // whole and wholes read an integer and an array of integers, and word reads an enum. A field that is entered
 // in its knownFields map causes no unknown-field warning.
-func readConfiguration(text string, diag *diagnostics) Configuration {
-	c := Default().Configuration
+func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTimeoutIsGiven bool) {
+	c = Default().Configuration
 	root, ok := parseJSONAnnotation(AnnotationConfiguration, text, diag)
 	if !ok {
-		return c
+		return c, false
 	}
 	if s, ok := root.section("DefaultSync"); ok {
 		c.DefaultSync.HttpTimeout = s.whole("HttpTimeout", defaultHTTPTimeout, atLeast(1, "seconds"))
+		_, syncTimeoutIsGiven = s.get("HttpTimeout")
 		// The retry fields are accepted but ignored, because sync calls are not retried.
 		s.knownFields["TimeoutRetries"], s.knownFields["HttpStatusRetries"] = true, true
 		s.warnUnknownFields()
@@ -64,7 +65,15 @@ func readConfiguration(text string, diag *diagnostics) Configuration {
 		s.warnUnknownFields()
 	}
 	root.warnUnknownFields()
-	return c
+	return c, syncTimeoutIsGiven
+}
+
+// HasExplicitSyncTimeout reports whether the function sets DefaultSync.HttpTimeout. Only then does that timeout apply
+// to a gRPC call that a replica has accepted.
+func (s Specification) HasExplicitSyncTimeout() bool {
+	seconds := s.Configuration.DefaultSync.HttpTimeout
+	// A scaler of an earlier release does not set SyncTimeoutIsGiven.
+	return s.SyncTimeoutIsGiven || (seconds > 0 && seconds != defaultHTTPTimeout)
 }
 
 // readRetries reads the timeout and retry fields that DefaultAsync and DefaultPublish have in common.

@@ -88,6 +88,9 @@ type Specification struct {
 	// ForwardPrefer (extension) leaves the Prefer header of sync calls to the function. The edge then applies
 	// neither wait nor respond-async.
 	ForwardPrefer bool `json:"ForwardPrefer,omitempty"`
+	// SyncTimeoutIsGiven records that SlimFaas/Configuration sets DefaultSync.HttpTimeout, even if to its default.
+	// Use HasExplicitSyncTimeout to read it.
+	SyncTimeoutIsGiven bool `json:"SyncTimeoutIsGiven,omitempty"`
 	// SessionAffinity (extension) pins a caller to a replica. It is "cookie", "client" (by IP address),
 	// "header:NAME", or empty for none.
 	SessionAffinity string `json:"SessionAffinity,omitempty"`

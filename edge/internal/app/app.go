@@ -196,6 +196,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	}
 	a.forwarder = proxy.New(transport, a.log)
 	a.forwarder.CallerIdleTimeout = options.Sync.effectiveCallerIdleTimeout()
+	a.forwarder.CallerIdleTimeoutIsExplicit = options.Sync.callerIdleIsExplicit
 	a.wakeMetrics = metrics.NewWakeHistogram()
 	a.waker = wake.New(wake.Options{
 		EdgeName: options.Name, Epoch: a.functions.Epoch, MaxPendingPerFunction: options.Sync.MaxPendingPerFunction,

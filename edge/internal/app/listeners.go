@@ -71,6 +71,7 @@ func (a *App) buildServers() {
 		Functions: a.functions, AccessRules: options.AccessRules, Cors: validate.NewCors(options.Access.CorsAllowOrigin),
 		CallerKeys:   a.callerKeys,
 		OperatorKeys: a.operatorKeys, RequestLimits: options.Listen.requestLimits(), MaxBodyBytes: options.Sync.MaxBodyBytes,
+		MaxBodyBytesIsExplicit: options.Sync.maxBodyIsExplicit,
 		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
 		FunctionTableSynced:    a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
 		AccessLog: accessLog, LoadShedder: a.loadShedder, StallBudget: stallBudget,

@@ -124,13 +124,26 @@ func (tr *Traffic) Validate() error {
 
 // Sync holds the settings for sync calls.
 type Sync struct {
-	MaxBodyBytes          int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Maximum size of a sync call's request body or an uploaded file, in bytes. Larger requests get 413. SlimFaas/MaxBodySize overrides it for a function's calls."`
+	MaxBodyBytes          int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Maximum size of a sync call's request body or an uploaded file, in bytes. Larger requests get 413. SlimFaas/MaxBodySize overrides it for a function's calls. Unless it is set, it ends for a gRPC call when the function responds."`
 	MaxPendingPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Maximum requests per function that may wait for a replica, as during a cold start. Further requests get 503."`
 	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Maximum requests across all functions that may wait for a replica. Further requests get 503."`
 	MaxStalledBytes       int64 `env:"MAX_STALLED_BYTES" envDefault:"134217728" doc:"Memory budget for stalled HTTP/2 streams, in bytes. An upload that nobody reads counts as up to 512 KiB, and so does a gRPC response that its caller does not read. Beyond the budget, the newest stalled streams of the caller that has the most get 503 or are reset."`
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
-	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit."`
+	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, a gRPC caller may pause its requests indefinitely."`
 	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
+
+	// These settings apply to accepted gRPC calls only if the environment provides them.
+	maxBodyIsExplicit, callerIdleIsExplicit bool
+}
+
+// RecordGiven implements settings.Recorder.
+func (s *Sync) RecordGiven(name string) {
+	switch name {
+	case "MAX_BODY_BYTES":
+		s.maxBodyIsExplicit = true
+	case "CALLER_IDLE_TIMEOUT":
+		s.callerIdleIsExplicit = true
+	}
 }
 
 // Async holds the settings for async calls and events.

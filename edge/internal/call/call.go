@@ -318,6 +318,7 @@ func newProxyCall(
 		Start: startedAt, InitialLease: firstLease, Port: info.Port,
 		FailoverTimeout:      failoverTimeout,
 		HeaderTimeout:        timeout,
+		LiftBodyLimit:        info.LiftBodyLimit,
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
 		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
 		OnResponse:           sessionAffinity.responseHook(r, info),

@@ -3,6 +3,7 @@
 package grpcwire
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -26,6 +27,7 @@ func HasContentType(header http.Header) bool {
 
 // The status codes of gRPC that the edge uses.
 const (
+	codeCanceled          = 1
 	codeUnknown           = 2
 	codeDeadlineExceeded  = 4
 	codePermissionDenied  = 7
@@ -63,15 +65,31 @@ func codeFor(httpStatus int) int {
 const maxMessageBytes = 2 << 10
 
 // SetStatus adds grpc-status and grpc-message for p to header. prefix is http.TrailerPrefix if the response has
-// begun, and empty otherwise.
+// begun, and empty otherwise. A status from SetResetStatus takes precedence.
 func SetStatus(header http.Header, prefix string, p problem.Problem) {
 	text := p.Title + " (" + p.Type + ")"
 	if p.Detail != "" {
 		text += ": " + p.Detail
 	}
 	text = strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "")
-	header[prefix+"Grpc-Status"] = []string{strconv.Itoa(codeFor(p.Status))}
+	if header[prefix+"Grpc-Status"] == nil {
+		header[prefix+"Grpc-Status"] = []string{strconv.Itoa(codeFor(p.Status))}
+	}
 	header[prefix+"Grpc-Message"] = []string{percentEncode(strings.TrimSpace(text))}
+}
+
+// codesByResetCode holds the HTTP/2 error codes that gRPC does not map to INTERNAL.
+var codesByResetCode = map[uint32]int{
+	0x7: codeUnavailable,       // REFUSED_STREAM
+	0x8: codeCanceled,          // CANCEL
+	0xb: codeResourceExhausted, // ENHANCE_YOUR_CALM
+	0xc: codePermissionDenied,  // INADEQUATE_SECURITY
+}
+
+// SetResetStatus adds the grpc-status that clients derive from a stream's reset with an HTTP/2 error code. prefix is
+// as for SetStatus.
+func SetResetStatus(header http.Header, prefix string, resetCode uint32) {
+	header[prefix+"Grpc-Status"] = []string{strconv.Itoa(cmp.Or(codesByResetCode[resetCode], codeInternal))}
 }
 
 // percentEncode escapes "%" and every byte that is not printable ASCII.

@@ -68,6 +68,8 @@ type Options struct {
 	// MaxBodyBytes is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
 	// 413.
 	MaxBodyBytes int64
+	// MaxBodyBytesIsExplicit keeps MaxBodyBytes in force for a gRPC call that the replica has responded to.
+	MaxBodyBytesIsExplicit bool
 	// CallerKeys are the callers' API keys. If it is nil, the edge's routes require no key, and external
 	// callers cannot call a function that requires one with SlimFaas/RequireKey.
 	CallerKeys *apikey.Keys

@@ -30,6 +30,13 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 		problem.Write(w, info.bodyLimit.TooLargeProblem())
 		return false
 	}
+	isDefaultLimit := functionMaxBytes <= 0 && !a.MaxBodyBytesIsExplicit
+	if isDefaultLimit && info.writer.isGRPC {
+		body := &message.LiftableBody{ReadCloser: r.Body, MaxBytes: maxBytes}
+		r.Body = body
+		info.LiftBodyLimit = body.Lift
+		return true
+	}
 	// BodyOf returns the body if the server has already buffered all of it. Its length was checked above.
 	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
 		// MaxBytesReader needs the server's own writer to close the connection when the limit is exceeded.

@@ -3,11 +3,13 @@ package httpapi_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -40,5 +42,67 @@ func TestOwnErrorsCarryGRPCStatus(t *testing.T) {
 			!strings.Contains(message, c.inMessage) || isTrailersOnly != (c.grpcStatus != "") {
 			t.Errorf("%+v: got %d, %v, %q", c, resp.StatusCode, resp.Header, body)
 		}
+	}
+}
+
+func TestDefaultSizeLimitEndsWithGRPCResponse(t *testing.T) {
+	t.Parallel()
+	const bodyBytes = 3 << 20 // the test edge's limit is 1 MiB
+	for name, c := range map[string]struct {
+		responseType      string // empty: the function responds after the request
+		edgeLimitExplicit bool
+		wantStatus        int
+		wantGRPCStatus    string // empty: the stream is reset
+	}{
+		"gRPC response":  {"application/grpc", false, http.StatusOK, "0"},
+		"explicit limit": {"application/grpc", true, http.StatusOK, "8"},
+		"no response":    {"", false, http.StatusRequestEntityTooLarge, "8"},
+		"other response": {"text/plain", false, http.StatusOK, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var protocols http.Protocols
+			protocols.SetUnencryptedHTTP2(true)
+			app := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if c.responseType != "" {
+					w.Header().Set("Content-Type", c.responseType)
+					w.(http.Flusher).Flush()
+				}
+				if n, _ := io.Copy(io.Discard, r.Body); n == bodyBytes {
+					w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+				}
+			}))
+			app.Config.Protocols = &protocols
+			app.Start()
+			t.Cleanup(app.Close)
+			e := edgetest.Start(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+				o.MaxBodyBytesIsExplicit = c.edgeLimitExplicit
+			}}, app.Listener.Addr().String())
+			transport := &http.Transport{Protocols: &protocols}
+			defer transport.CloseIdleConnections()
+
+			body, writer := io.Pipe()
+			send := func() {
+				_, _ = writer.Write(make([]byte, bodyBytes))
+				writer.Close()
+			}
+			if c.responseType == "" {
+				go send()
+			}
+			resp, err := (&http.Client{Transport: transport}).Post("http://"+e.Addr+"/function/app/t.T/M",
+				"application/grpc", body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			if c.responseType != "" {
+				go send()
+			}
+			_, _ = io.ReadAll(resp.Body)
+			grpcStatus := resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status")
+			if resp.StatusCode != c.wantStatus || grpcStatus != c.wantGRPCStatus {
+				t.Errorf("%d, %v, %v", resp.StatusCode, resp.Header, resp.Trailer)
+			}
+		})
 	}
 }

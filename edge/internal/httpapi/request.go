@@ -35,6 +35,9 @@ type RequestInfo struct {
 	// status. ResponseAborted is true if the function did not finish its response, which counts as a failure
 	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
+	// LiftBodyLimit removes the limit on the size of the request body. It is nil except for a gRPC call under the
+	// default limit.
+	LiftBodyLimit func()
 	// ReceivedAt is the time at which the request was read.
 	ReceivedAt time.Time
 

@@ -247,10 +247,3 @@ func (x *exchange) finishBody() {
 	}
 	_ = x.body.Close()
 }
-
-// emptyBody is a request body without content that, unlike http.NoBody, keeps net/http from retrying the
-// request.
-type emptyBody struct{}
-
-func (emptyBody) Read([]byte) (int, error) { return 0, io.EOF }
-func (emptyBody) Close() error             { return nil }

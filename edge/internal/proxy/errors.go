@@ -53,6 +53,10 @@ func DialTimeoutProblem(f *replica.Function) problem.Problem {
 	}
 }
 
+func (x *exchange) tooLargeProblem(err *http.MaxBytesError) problem.Problem {
+	return message.SyncLimit(x.lease.Function.Spec().MaxBodySize, err.Limit).TooLargeProblem()
+}
+
 // writeError sends the caller a problem response for a call that got no response from its function. Nothing
 // must have been written to w yet.
 func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
@@ -68,7 +72,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	}
 	switch {
 	case errors.As(err, &tooLargeErr):
-		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLargeErr.Limit).TooLargeProblem()
+		p = x.tooLargeProblem(tooLargeErr)
 	case x.bodyTooSlow.Load():
 		message.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
@@ -91,6 +95,10 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Detail: "The function sent no response headers within " + typed.FormatDuration(x.HeaderTimeout) +
 				". To allow more time, raise DefaultSync.HttpTimeout of SlimFaas/Configuration.",
 		}
+	case errors.Is(err, errRefused):
+		p.Title = "Function refused the call"
+		p.Detail = "The replica refused the call without processing it (GOAWAY or REFUSED_STREAM), either repeatedly or " +
+			"after more than 64 KiB of the request had been sent. Retry the call."
 	case errors.Is(err, errAcceptTimeout):
 		p = DialTimeoutProblem(x.lease.Function)
 	case errors.Is(err, replica.ErrForbiddenTarget):

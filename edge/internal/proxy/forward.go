@@ -3,8 +3,8 @@
 // chosen replica.
 //
 // A request is delivered at most once. It is retried, on the same or another replica, only if none of it was
-// written: the dial failed, or an idle connection turned out to be closed. The exception is an idempotent
-// request without a body; see exchange.prepareRetry.
+// written: the dial failed, or an idle connection turned out to be closed. The exceptions are an idempotent
+// request without a body (see exchange.prepareRetry), and a gRPC call that the replica has refused unprocessed.
 package proxy
 
 import (
@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -34,6 +35,8 @@ type Forwarder struct {
 	// second, is disconnected because it occupies a replica. The annotation SlimFaas/CallerIdleTimeout takes
 	// precedence. Set the field before the first call.
 	CallerIdleTimeout time.Duration
+	// CallerIdleTimeoutIsExplicit extends CallerIdleTimeout to the request bodies of gRPC calls.
+	CallerIdleTimeoutIsExplicit bool
 
 	transport upstream.Transport
 	buffers   bufferPool
@@ -73,6 +76,8 @@ type Call struct {
 	FailoverTimeout time.Duration
 	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
+	// LiftBodyLimit, if not nil, is called when the replica responds to a gRPC call with a gRPC content type.
+	LiftBodyLimit func()
 	// StreamIdleTimeout is the idle time after which a stream stops keeping the function awake. 0: never.
 	StreamIdleTimeout time.Duration
 	// OnResponse, if not nil, is called with the replica and its response header before the header is sent to
@@ -110,6 +115,8 @@ type exchange struct {
 	body               io.ReadCloser            // a streamed request body, or nil
 	controller         *http.ResponseController // nil without a body
 	cancel             context.CancelCauseFunc  // nil for a non-gRPC call without a streamed body
+	waitsForGRPCHeader bool                     // the header timeout ends when the replica accepts the call
+	replay             *replayBody              // nil unless the call is gRPC
 	headerTimer        *time.Timer              // header timeout; nil when cancel is nil
 	headerWaitEnded    atomic.Bool              // set by the response header or its timeout, whichever is first
 	bodyBytesRead      atomic.Int64
@@ -168,7 +175,7 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 		w = h2Writer
 	}
 	x.reusePolicy = upstream.ReusePolicyFor(r.Method, x.body != nil || x.inlineBody != nil)
-	if isGRPC(r) {
+	if grpcwire.IsCall(r) {
 		f.serveGRPC(w, r, x)
 	} else {
 		f.serveHTTP(w, r, x)
@@ -183,14 +190,19 @@ func (f *Forwarder) IdleTimeoutFor(fn *replica.Function) time.Duration {
 // errResponseTruncated marks an error in reading the response body.
 var errResponseTruncated = errors.New("response truncated")
 
-// abortResponse aborts the caller's connection after relayResponse has failed. It sets ResponseTruncated,
-// which counts as a failure of the function, unless the caller left or the replica is being stopped.
+// abortResponse aborts the caller's connection after relayResponse has failed.
 func (x *exchange) abortResponse(err error) {
+	x.recordTruncation(err)
+	panic(http.ErrAbortHandler)
+}
+
+// recordTruncation sets ResponseTruncated after relayResponse has failed. That counts as a failure of the function,
+// unless the caller left or the replica is being stopped.
+func (x *exchange) recordTruncation(err error) {
 	if x.ResponseTruncated != nil && errors.Is(err, errResponseTruncated) {
 		callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Disconnected() || x.bodyUnreadable.Load()
 		*x.ResponseTruncated = !callerGone && x.lease.Usable()
 	}
-	panic(http.ErrAbortHandler)
 }
 
 // initHeaderRewriting collects what package header needs to know about the request and the function.
@@ -235,6 +247,9 @@ func (x *exchange) startHeaderTimer(cancel context.CancelCauseFunc) (stop func()
 // onHeaderTimeout cancels the exchange if the function has not responded within HeaderTimeout of receiving
 // the last request byte. While the body is still being uploaded, it extends the timer.
 func (x *exchange) onHeaderTimeout() {
+	if x.waitsForGRPCHeader && x.replay.isBeingRead() {
+		return // the replica has accepted the call; a further attempt restarts the timer
+	}
 	if x.bodyReadBlocked.Load() && !x.headerWaitEnded.Load() {
 		x.headerTimer.Reset(x.HeaderTimeout)
 		return

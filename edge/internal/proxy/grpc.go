@@ -3,40 +3,54 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// isGRPC reports whether r is a gRPC call. Such a call needs HTTP/2 end to end, with trailers and
-// full duplex. The variants over HTTP/1 (gRPC-Web, Connect) need nothing special.
-func isGRPC(r *http.Request) bool {
-	const grpcMediaType = "application/grpc"
-	if r.ProtoMajor != 2 {
-		return false
-	}
-	contentType := r.Header.Get("Content-Type")
-	return strings.HasPrefix(contentType, grpcMediaType) && !strings.HasPrefix(contentType[len(grpcMediaType):], "-web")
-}
+const (
+	// maxRefusals is how often a gRPC call is sent again after a replica has refused it unprocessed.
+	maxRefusals = 8
+	// refusalBackoff is the pause after a call's second refusal. It grows by as much with each further one.
+	refusalBackoff = 5 * time.Millisecond
+)
+
+// errRefused marks a gRPC call that a replica has refused unprocessed, and that cannot be sent again.
+var errRefused = errors.New("the replica refused the call")
 
 // serveGRPC forwards a gRPC call.
+//
+// A gRPC stream may be quiet for hours, and most servers send their header with the first message. The default
+// timeouts therefore end once the replica has accepted the call. The transport reads the body only from then on, so
+// a caller cannot escape them by sending a gRPC content type to a function that does not speak HTTP/2.
 func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchange) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
+	x.replay = f.newGRPCBody(x)
+	x.waitsForGRPCHeader = !x.lease.Function.Spec().HasExplicitSyncTimeout()
 	defer x.startHeaderTimer(cancel)()
 	resp, err := f.roundTripGRPC(ctx, r, x)
+	x.replay.stopKeeping()
 	if err == nil {
-		defer func() {
-			cancel(nil) // otherwise Close waits for the caller's next message
-			_ = resp.Body.Close()
-		}()
+		defer func() { _ = resp.Body.Close() }()
 		err = x.processResponseHeader(resp.Header)
 	}
 	if err != nil {
-		f.writeError(w, x, x.failureCause(ctx, err))
+		err = x.failureCause(ctx, err)
+		keepResetStatus(w.Header(), "", err)
+		f.writeError(w, x, err)
 		return
+	}
+	isGRPCResponse := grpcwire.HasContentType(resp.Header)
+	if isGRPCResponse && x.LiftBodyLimit != nil {
+		x.LiftBodyLimit()
 	}
 	if resp.ContentLength == 0 && resp.Header["Grpc-Status"] != nil {
 		// This is a Trailers-Only response. Clients read its status only if the header ends the stream.
@@ -45,9 +59,27 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 	}
 	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
 	// read.
-	if err := f.relayResponse(w, resp, func() int { return 0 }); err != nil {
+	err = f.relayResponse(w, resp, func() int { return 0 })
+	switch {
+	case err == nil:
+	case isGRPCResponse && errors.Is(err, errResponseTruncated) && r.Context().Err() == nil:
+		x.endWithErrorTrailers(w, err)
+	default:
 		x.abortResponse(err)
 	}
+}
+
+// newGRPCBody returns the body that the attempts of a gRPC call share.
+func (f *Forwarder) newGRPCBody(x *exchange) *replayBody {
+	if x.body == nil {
+		return newReplayBody(http.NoBody, func() {})
+	}
+	if !f.CallerIdleTimeoutIsExplicit && x.lease.Function.Spec().CallerIdleTimeout == 0 {
+		x.bodyRateGuard.idleTimeout = 0
+	}
+	reader := x.newBodyReader(x.body)
+	_ = reader.Close() // over HTTP/2 a failed read does not cancel the context, so nothing needs to wait for the reader
+	return newReplayBody(reader, x.finishBody)
 }
 
 // writeTrailersOnly forwards a response that consists of its header.
@@ -58,43 +90,84 @@ func writeTrailersOnly(w http.ResponseWriter, resp *http.Response) {
 	_, _ = writeHeaderAndBufferedBody(w, &headerOnly) // only writing a body can fail
 }
 
-// roundTripGRPC sends the call to the exchange's replica, and fails over to another if the dial fails.
+// endWithErrorTrailers ends a gRPC response that has failed after its header with a status.
+func (x *exchange) endWithErrorTrailers(w http.ResponseWriter, err error) {
+	p := problem.Problem{
+		Type: "urn:slimfaas:bad-gateway", Title: "Function closed the connection", Status: http.StatusBadGateway,
+		Detail: "The replica ended the stream without a status. Check the function's logs.",
+	}
+	var tooLargeErr *http.MaxBytesError
+	if errors.As(err, &tooLargeErr) {
+		p = x.tooLargeProblem(tooLargeErr)
+	} else {
+		x.recordTruncation(err)
+	}
+	keepResetStatus(w.Header(), http.TrailerPrefix, err)
+	grpcwire.SetStatus(w.Header(), http.TrailerPrefix, p)
+}
+
+// keepResetStatus gives the caller the status that it would have derived itself, if the replica has reset the stream.
+func keepResetStatus(header http.Header, prefix string, err error) {
+	if code, ok := upstream.ResetCode(err); ok {
+		grpcwire.SetResetStatus(header, prefix, code)
+	}
+}
+
+// roundTripGRPC sends the call to the exchange's replica. It fails over to another if the dial fails, and sends the
+// call again if it is refused, as by a server that is recycling its connection.
 func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *exchange) (*http.Response, error) {
-	outHeader := http.Header{"User-Agent": {""}} // suppresses Go's default
-	x.yieldHeaderFields(func(name, value string) {
-		if name == "User-Agent" {
-			outHeader[name] = nil
-		}
-		outHeader[name] = append(outHeader[name], value)
-	})
-	for {
+	outHeader := make(http.Header, len(r.Header)+8) // leaves room for the forwarding headers
+	x.yieldHeaderFields(func(name, value string) { outHeader[name] = append(outHeader[name], value) })
+	if outHeader["User-Agent"] == nil {
+		outHeader["User-Agent"] = []string{""} // suppresses Go's default
+	}
+	body, _ := x.replay.nextAttempt() // the first one is always possible
+	for refusalCount := 0; ; {
 		if err := x.lease.UsePort(x.Port); err != nil {
 			return nil, err
 		}
 		// net/http does not report when it has connected, so release the permit that limits concurrent dials
 		// now. Passing true (the dial was delayed) keeps that limit from being raised.
 		x.lease.MarkConnected(true)
-		path := x.Path
-		if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
-			path = "//" + x.lease.Address + path
-		}
-		outReq := (&http.Request{
-			Method: r.Method, URL: &url.URL{
-				Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery,
-			}, Host: x.upstreamHost(),
-			// Without a Body, net/http may send the request twice.
-			Proto: "HTTP/2.0", ProtoMajor: 2, Header: outHeader, ContentLength: r.ContentLength, Body: emptyBody{},
-		}).WithContext(ctx)
-		if x.body != nil {
-			outReq.Body = x.newBodyReader(r.Body)
-		}
-		resp, err := f.transport.RoundTripGRPC(outReq)
-		var dialErr *upstream.DialError
-		if err == nil || ctx.Err() != nil || !errors.As(err, &dialErr) || x.bodyBytesRead.Load() > 0 {
+		resp, err := f.transport.RoundTripGRPC(x.newGRPCRequest(ctx, outHeader, body))
+		if err == nil || ctx.Err() != nil {
 			return resp, err
 		}
-		if err := x.failOver(dialErr, dialErr.Timeout()); err != nil {
+		var dialErr *upstream.DialError
+		if !errors.As(err, &dialErr) && !upstream.IsRefusal(err) {
 			return nil, err
 		}
+		var canReplay bool
+		body, canReplay = x.replay.nextAttempt()
+		switch {
+		case dialErr != nil:
+			if err := x.failOver(dialErr, dialErr.Timeout()); err != nil {
+				return nil, err
+			}
+		case !canReplay || refusalCount == maxRefusals:
+			return nil, errors.Join(errRefused, err)
+		default:
+			if refusalCount > 0 && !notify.Sleep(ctx, time.Duration(refusalCount)*refusalBackoff) {
+				return nil, context.Cause(ctx)
+			}
+			refusalCount++
+		}
+		if x.waitedForReplica || dialErr == nil {
+			x.restartHeaderTimeout()
+		}
 	}
+}
+
+// newGRPCRequest returns one attempt's request to the exchange's replica.
+func (x *exchange) newGRPCRequest(ctx context.Context, header http.Header, body io.ReadCloser) *http.Request {
+	path := x.Path
+	if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
+		path = "//" + x.lease.Address + path
+	}
+	return (&http.Request{
+		Method: x.inbound.Method, URL: &url.URL{
+			Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery,
+		}, Host: x.upstreamHost(), RemoteAddr: x.inbound.RemoteAddr,
+		Proto: "HTTP/2.0", ProtoMajor: 2, Header: header, ContentLength: x.inbound.ContentLength, Body: body,
+	}).WithContext(ctx)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -158,12 +159,18 @@ func TestGRPCToHTTP1FunctionIsUnavailable(t *testing.T) {
 	p.waitForIdle(t)
 }
 
+// connKey is the context key of the connection in a handler of startHTTP2Function.
+type connKey struct{}
+
 // startHTTP2Function starts a server for cleartext HTTP/2 and returns its address.
 func startHTTP2Function(t *testing.T, h http.HandlerFunc) string {
 	t.Helper()
 	function := httptest.NewUnstartedServer(h)
 	function.Config.Protocols = &http.Protocols{}
 	function.Config.Protocols.SetUnencryptedHTTP2(true)
+	function.Config.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, c)
+	}
 	function.Start()
 	t.Cleanup(function.Close)
 	return function.Listener.Addr().String()
@@ -174,7 +181,9 @@ func (p *testProxy) postGRPC(t *testing.T, body io.Reader) *http.Response {
 	t.Helper()
 	client := newH2CClient(t)
 	client.Timeout = time.Minute
-	resp, err := client.Post(p.url+"/function/fib/t.T/M", "application/grpc", body)
+	r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, p.url+"/function/fib/t.T/M", body)
+	r.Header.Set("Content-Type", "application/grpc")
+	resp, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,3 +97,13 @@ func TestUnreadResponsesBlockNoOtherStream(t *testing.T) {
 	awaitStalled(t, edge, streamCount)
 	checkEcho(t, conn)
 }
+
+func TestUnreadRequestBlocksNoOtherCaller(t *testing.T) {
+	t.Parallel()
+	edge := startEdge(t)
+	conn := connect(t, edge)
+	checkEcho(t, conn) // leaves a connection to the replica that both callers could use
+	go func() { _, _ = call(t.Context(), conn, "/unread", endlessBody{}) }()
+	awaitStalled(t, edge, 1)
+	checkEcho(t, connect(t, edge))
+}

@@ -1,9 +1,9 @@
 package upstream
 
 import (
-	"context"
-	"net"
+	"io"
 	"net/http"
+	"sync"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
@@ -39,23 +39,45 @@ func newHTTP2Transport(o Options) *http.Transport {
 	}
 }
 
-func dialHTTP2(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := dial(ctx, network, address)
+// RoundTripGRPC implements Transport. request.RemoteAddr names the client connection.
+func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
+	c, release, err := p.connForGRPC(request)
 	if err != nil {
+		if request.Body != nil {
+			_ = request.Body.Close() // as RoundTrip would
+		}
 		return nil, err
 	}
-	return &cappedSettingsConn{Conn: conn}, nil
+	resp, err := c.client.RoundTrip(withBodyHeld(request, c.speaksHTTP2))
+	if err != nil {
+		release()
+		return nil, err
+	}
+	resp = stall.WatchResponse(request.Context(), resp)
+	resp.Body = &releasingBody{ReadCloser: resp.Body, release: release}
+	return resp, nil
 }
 
-// RoundTripGRPC implements Transport.
-func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
-	roundTrip := p.http2.RoundTrip
+// connForGRPC returns the connection for a call, and the function to call when the call has ended. A call whose
+// credentials may log in the connection (see header.IsConnectionLogin) gets one that is closed after it.
+func (p *Pool) connForGRPC(request *http.Request) (c *http2Conn, release func(), err error) {
+	b := borrower{client: request.RemoteAddr, replica: request.URL.Host}
 	if header.HasConnectionLogin(request.Header) {
-		roundTrip = p.roundTripAlone
+		c = newHTTP2Conn(b)
+		return c, func() { _ = c.client.Close() }, p.http2.connect(request.Context(), c)
 	}
-	resp, err := roundTrip(request)
-	if err != nil {
-		return nil, err
-	}
-	return stall.WatchResponse(request.Context(), resp), nil
+	c, err = p.http2.acquire(request.Context(), b)
+	return c, func() { p.http2.release(c) }, err
+}
+
+// releasingBody is a response body that calls release when it is first closed.
+type releasingBody struct {
+	io.ReadCloser
+	release     func()
+	releaseOnce sync.Once
+}
+
+func (b *releasingBody) Close() error {
+	defer b.releaseOnce.Do(b.release)
+	return b.ReadCloser.Close()
 }

@@ -23,7 +23,10 @@ const (
 //   - The number of streams, so that the connection window covers the windows of all of them.
 type cappedSettingsConn struct {
 	net.Conn
-	firstFrame *bytes.Reader // what is left to read of it; nil before it has arrived
+	onSettings            func() // called once, when net/http has applied the replica's first SETTINGS frame
+	onClose               func()
+	firstFrame            *bytes.Reader // what is left to read of it; nil before it has arrived
+	hasUnreportedSettings bool
 }
 
 func (c *cappedSettingsConn) Read(p []byte) (int, error) {
@@ -33,11 +36,22 @@ func (c *cappedSettingsConn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		c.firstFrame = bytes.NewReader(frame)
+		c.hasUnreportedSettings = len(frame) == frameHeaderBytes+int(binary.BigEndian.Uint32(frame)>>8) &&
+			frame[3] == frameTypeSettings
 	}
 	if c.firstFrame.Len() > 0 {
 		return c.firstFrame.Read(p)
 	}
+	if c.hasUnreportedSettings { // net/http asks for more only after it has processed the frame
+		c.hasUnreportedSettings = false
+		c.onSettings()
+	}
 	return c.Conn.Read(p)
+}
+
+func (c *cappedSettingsConn) Close() error {
+	c.onClose()
+	return c.Conn.Close()
 }
 
 // readAndCapSettings reads a server's first frame. If that is not a valid SETTINGS frame, it returns the bytes read

@@ -52,7 +52,7 @@ type Options struct {
 // Close it when done.
 type Pool struct {
 	options Options
-	http2   *http.Transport // for gRPC
+	http2   *http2Pool // for gRPC
 
 	mu            sync.Mutex // guards all below
 	idleByAddress map[string][]idleConn
@@ -91,7 +91,7 @@ const (
 // NewPool returns an empty pool.
 func NewPool(o Options) *Pool {
 	return &Pool{
-		options: o, http2: newHTTP2Transport(o), idleByAddress: map[string][]idleConn{},
+		options: o, http2: newHTTP2Pool(o), idleByAddress: map[string][]idleConn{},
 		unreliableUntil: map[string]time.Time{},
 	}
 }
@@ -237,7 +237,7 @@ func (p *Pool) IdleCount() (n int) {
 
 // Close closes the idle connections, and the others when they are put back.
 func (p *Pool) Close() {
-	p.http2.CloseIdleConnections()
+	p.http2.close()
 	p.mu.Lock()
 	idleByAddress := p.idleByAddress
 	p.idleByAddress, p.closed = map[string][]idleConn{}, true

@@ -23,7 +23,8 @@ type Transport interface {
 	// reached and nothing was sent.
 	Open(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error)
 	// RoundTripGRPC sends a request over HTTP/2 to the host in its URL. It reports dial failures as Open
-	// does.
+	// does. It first reads the request's body when the replica has accepted the call, that is, when the header is
+	// sent and the replica has shown that it speaks HTTP/2. See also IsRefusal.
 	RoundTripGRPC(request *http.Request) (*http.Response, error)
 }
 

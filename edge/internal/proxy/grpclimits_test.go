@@ -1,0 +1,105 @@
+package proxy_test
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// shortLimit stands for the timeouts of a call.
+const shortLimit = 100 * time.Millisecond
+
+func TestAcceptedGRPCCallHasOnlyExplicitTimeouts(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		spec               function.Specification
+		edgeIdleIsExplicit bool
+		callerIsQuiet      bool
+		want               int
+	}{
+		"quiet caller":              {callerIsQuiet: true, want: http.StatusOK},
+		"late header":               {want: http.StatusOK},
+		"function's idle timeout":   {function.Specification{CallerIdleTimeout: shortLimit}, false, true, 408},
+		"edge's idle timeout":       {function.Specification{}, true, true, 408},
+		"function's header timeout": {function.Specification{SyncTimeoutIsGiven: true}, false, false, 504},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const headerTimeout = 2 * time.Second // also has to cover the connection's setup
+			p := startProxy(t, startHTTP2Function(t, func(w http.ResponseWriter, r *http.Request) {
+				if c.want != http.StatusOK {
+					<-r.Context().Done()
+					return
+				}
+				time.Sleep(headerTimeout + 5*shortLimit)
+				w.Header().Set("Content-Type", "application/grpc")
+				w.Header().Set("Grpc-Status", "0")
+			}))
+			p.record.Version.Seq++
+			p.replicaSet.Apply(p.record, &c.spec)
+			p.callTimeout = headerTimeout
+			p.forwarder.CallerIdleTimeout = shortLimit
+			p.forwarder.CallerIdleTimeoutIsExplicit = c.edgeIdleIsExplicit
+			var body io.Reader = strings.NewReader("request")
+			if c.callerIsQuiet {
+				body, _ = quietBody(t)
+			}
+			if resp := p.postGRPC(t, body); resp.StatusCode != c.want {
+				t.Errorf("got %d, want %d", resp.StatusCode, c.want)
+			}
+			p.waitForIdle(t)
+		})
+	}
+}
+
+// The function takes the HTTP/2 preface for the start of a request, and waits for more.
+func TestGRPCContentTypeLiftsNoLimitWithoutHTTP2(t *testing.T) {
+	t.Parallel()
+	received := make(chan []byte, 1)
+	p := startProxy(t, startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
+		all, _ := io.ReadAll(r)
+		received <- all
+	}))
+	p.callTimeout = 10 * shortLimit
+	body, _ := quietBody(t)
+	resp := p.postGRPC(t, io.MultiReader(strings.NewReader("first message"), body))
+	if resp.StatusCode != http.StatusGatewayTimeout {
+		t.Fatalf("got %d", resp.StatusCode)
+	}
+	if all := <-received; strings.Contains(string(all), "first message") {
+		t.Errorf("the body was sent: %q", all)
+	}
+	p.waitForIdle(t)
+}
+
+// The caller's stream stays open, which must not delay the status.
+func TestGRPCFailureAfterHeaderBecomesTrailers(t *testing.T) {
+	t.Parallel()
+	for want, fail := range map[string]func(net.Conn){
+		"13": func(net.Conn) { panic(http.ErrAbortHandler) },
+		"14": func(c net.Conn) { c.Close() },
+	} {
+		headerArrived := make(chan struct{})
+		p := startProxy(t, startHTTP2Function(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/grpc")
+			w.(http.Flusher).Flush()
+			<-headerArrived
+			fail(r.Context().Value(connKey{}).(net.Conn))
+		}))
+		body, _ := quietBody(t)
+		resp := p.postGRPC(t, body)
+		close(headerArrived)
+		_, err := resp.Body.Read(make([]byte, 1))
+		if !errors.Is(err, io.EOF) || resp.Trailer.Get("Grpc-Status") != want || resp.Trailer.Get("Grpc-Message") == "" {
+			t.Errorf("want status %s, got %v, %v", want, resp.Trailer, err)
+		}
+		p.waitForIdle(t)
+	}
+}
