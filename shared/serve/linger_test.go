@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -52,6 +53,34 @@ func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 	_ = conn.Close()
 	if err := <-runErr; err != nil {
 		t.Error(err)
+	}
+}
+
+// Old clients send a line end after the body of a POST (RFC 9112 §2.2). On a closed socket, it would cause a reset.
+func TestLateLineEndDoesNotCutResponse(t *testing.T) {
+	t.Parallel()
+	const size = 1 << 20 // more than the client's buffer, and less than the server's
+	written := make(chan struct{})
+	url, _, _ := startServer(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = w.Write(make([]byte, size))
+		close(written)
+	})}, time.Second)
+	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	_, _ = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx")
+	select {
+	case <-written:
+		<-time.After(lingerReadTimeout + time.Second) // a quiet client that has everything would be closed by now
+	case <-time.After(5 * time.Second): // this system has smaller buffers
+	}
+	_, _ = io.WriteString(conn, "\r\n")
+	if n, err := io.Copy(io.Discard, conn); n < size || err != nil {
+		t.Errorf("received %d bytes and error %v", n, err)
 	}
 }
 
