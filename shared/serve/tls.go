@@ -97,11 +97,17 @@ func (s *tlsStream) speaksHTTP1() bool {
 }
 
 // Read implements net.Conn.
-func (s *tlsStream) Read(p []byte) (int, error) {
+func (s *tlsStream) Read(p []byte) (n int, err error) {
 	if len(s.readAhead) == 0 {
-		return s.Conn.Read(p)
+		n, err = s.Conn.Read(p)
+	} else {
+		n = s.socket.takeReadAhead(&s.readAhead, p)
 	}
-	return s.socket.takeReadAhead(&s.readAhead, p), nil
+	n = s.socket.filterChunkLines(p[:n], &s.readAhead)
+	if len(s.readAhead) > 0 {
+		return n, nil // crypto/tls repeats an error that came with data
+	}
+	return n, err
 }
 
 // awaitInput blocks until the client sends data, which the next Read returns, or until reading fails. Peeking at
