@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
@@ -372,6 +373,7 @@ func (a *App) Run(ctx context.Context) error {
 	backgroundTasks.Go(func() error { a.tuneHeap(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.waker.Run(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.healthChecker.Run(backgroundCtx); return nil })
+	backgroundTasks.Go(func() error { deadpeer.Run(backgroundCtx, a.log); return nil })
 	if a.tlsFiles != nil {
 		backgroundTasks.Go(func() error { return a.tlsFiles.Run(backgroundCtx) })
 	}
