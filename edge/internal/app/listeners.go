@@ -186,7 +186,8 @@ func (a *App) buildServers() {
 		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
 		// well above them, so that an oversized request gets the edge's error response. The response of
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.
-		MaxHeaderBytes: 2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
+		MaxHeaderBytes:        2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
+		SlidingWriteDeadlines: true,
 		// PeerSilence is the timeout for an unresponsive HTTP/2 peer.
 		PeerSilence: options.Sync.effectiveCallerIdleTimeout(),
 	}
