@@ -13,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -231,6 +232,9 @@ func (s *Sync) Validate() error {
 func (s *Sync) effectiveCallerIdleTimeout() time.Duration {
 	if s.CallerIdleTimeout == 0 {
 		return function.NoTimeout
+	}
+	if !s.callerIdleIsExplicit {
+		return timescale.Of(s.CallerIdleTimeout)
 	}
 	return s.CallerIdleTimeout
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/timescale"
 )
 
 // defaultTimeout applies to functions that do not set DefaultSync.HttpTimeout.
@@ -110,10 +111,10 @@ func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
 // wait for the response header.
 func callTimeout(spec *function.Specification) time.Duration {
-	if seconds := spec.Configuration.DefaultSync.HttpTimeout; seconds > 0 {
+	if seconds := spec.Configuration.DefaultSync.HttpTimeout; seconds > 0 && spec.HasExplicitSyncTimeout() {
 		return time.Duration(seconds) * time.Second
 	}
-	return defaultTimeout
+	return timescale.Of(defaultTimeout)
 }
 
 // waitPolicy describes how long a call waits for a replica, and what the caller gets if none becomes ready.
