@@ -85,6 +85,7 @@ func (b *replayBody) fill() {
 		b.changed.Broadcast()
 	}
 	b.isFilling = false
+	b.changed.Broadcast() // the loop may not have run at all
 }
 
 // replayAttempt reads a replayBody from its start. Close interrupts Read.
