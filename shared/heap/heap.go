@@ -28,8 +28,9 @@ const (
 // EnsureHeadroom keeps the headroom at 32 MiB or more until release is called. Without it, a busy queue node
 // with a live heap of a few megabytes spends a fifth of its CPU time collecting garbage.
 //
-// With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get Go's
-// default. GOMEMLIMIT still applies, and EnsureHeadroom does nothing if GOGC is set.
+// With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get more only
+// for the part that the collector has to scan, up to Go's default, so that a burst of byte buffers does not take twice
+// its size. GOMEMLIMIT still applies, and EnsureHeadroom does nothing if GOGC is set.
 func EnsureHeadroom() (release func()) { return startTuner(false) }
 
 // EnsureHeadroomForBuffers is like EnsureHeadroom, for a program whose heap may consist mostly of byte buffers.
@@ -64,11 +65,13 @@ func (g *gcTuner) adjustAndRearm() {
 	if g.released {
 		return
 	}
-	maxBoost := uint64(maxBoostedHeadroomBytes)
+	live := max(liveBytes(), 1)
 	if g.discountsBuffers {
-		maxBoost = min(maxBoost, 3*readMetric("/gc/scan/heap:bytes"))
+		g.setPercent(gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes"))))
+	} else {
+		maxHeadroom := max(maxBoostedHeadroomBytes, readMetric("/gc/scan/total:bytes"))
+		g.setPercent(min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/live)+1))
 	}
-	g.setPercent(gcPercentFor(liveBytes(), maxBoost))
 	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
 	runtime.AddCleanup(new([16]byte), (*gcTuner).adjustAndRearm, g)
 }

@@ -51,6 +51,23 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroomBytes })
 }
 
+func TestOnlyPointersRaiseHeadroomOfLargeHeap(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer EnsureHeadroom()()
+	const size = 3 * maxBoostedHeadroomBytes
+	buffer := make([]byte, size)
+	runtime.GC()
+	waitForGoal(t, "the live heap plus maxBoostedHeadroom", func(goal, live uint64) bool {
+		return live > size && goal-live <= maxBoostedHeadroomBytes*12/10
+	})
+	runtime.KeepAlive(buffer)
+
+	pointers := make([]*byte, size/8)
+	runtime.GC()
+	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool { return live > size && goal > live*7/4 })
+	runtime.KeepAlive(pointers)
+}
+
 func TestOnlyPointersRaiseHeadroomForBuffers(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer EnsureHeadroomForBuffers()()
