@@ -2,13 +2,17 @@ package e2e
 
 import (
 	"context"
+	"debug/buildinfo"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -95,7 +99,7 @@ func (f stallFixture) post(
 // echo makes a short gRPC call.
 func (f stallFixture) echo(conn *http.ClientConn) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), testkit.Stretch(20*time.Second))
+	ctx, cancel := context.WithTimeout(f.t.Context(), testkit.Stretch(10*time.Second))
 	defer cancel()
 	resp, err := f.post(ctx, conn, "app/echo", "application/grpc", strings.NewReader("hello"))
 	if err != nil {
@@ -135,6 +139,12 @@ func (f stallFixture) peakMiB() int {
 		f.t.Skip("cannot measure memory:", err)
 	}
 	return f.numberAfter("VmHWM:", status) >> 10
+}
+
+// edgeHasRaceDetector reports whether the edge was built with the race detector, which multiplies its memory.
+func edgeHasRaceDetector() bool {
+	info, err := buildinfo.ReadFile(filepath.Join(cluster.Bin(), "edge"))
+	return err == nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 func (f stallFixture) numberAfter(name string, text []byte) int {
@@ -222,7 +232,7 @@ func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	peak := f.peakMiB()
 	t.Logf("%d streams offered, %d evicted, %d of them uploads with 503; peak memory %d MiB",
 		2*streamsPerKind, excess+1, refusedCount.Load(), peak)
-	if peak >= 400 {
+	if peak >= 400 && !edgeHasRaceDetector() {
 		t.Errorf("the edge used %d MiB, want less than 400", peak)
 	}
 

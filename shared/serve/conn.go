@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -83,6 +84,10 @@ type conn struct {
 // with a read of exactly this length.
 const http2PrefaceStart = "PRI * HTTP/2.0"
 
+// http2BytesPerTurn is how much an HTTP/2 connection reads before it lets other goroutines run. Otherwise a busy server
+// would fill the windows of all streams before their handlers can read or refuse them.
+const http2BytesPerTurn = 64 << 10
+
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.read(p)
@@ -115,7 +120,10 @@ func (c *conn) read(p []byte) (int, error) {
 		return c.takeReadAhead(&c.readAhead, p), nil
 	}
 	n, err := c.readSocket(p)
-	c.bytesRead.Add(int64(n))
+	total := c.bytesRead.Add(int64(n))
+	if c.isHTTP2.Load() && total%http2BytesPerTurn < int64(n) {
+		runtime.Gosched()
+	}
 	if err != nil {
 		if c.readInterrupted.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, nil

@@ -14,7 +14,7 @@ const (
 	stallDelay = 100 * time.Millisecond
 	// minStalledBytes is how much data must be waiting in a stalled body. With less, the stream is merely quiet.
 	minStalledBytes = 16 << 10
-	// minProbeBytes is the first size of the buffer for that data, which grows as the data arrives.
+	// minProbeBytes is the first size of the buffer for that data, so that a quiet stream needs little memory.
 	minProbeBytes = 512
 )
 
@@ -92,7 +92,10 @@ func (b *watchedBody) probe() {
 	b.isProbing = true
 	readCount := b.readCount
 	for b.isOpen() && b.readCount == readCount && len(b.ahead) < minStalledBytes {
-		size := min(max(minProbeBytes, 3*len(b.ahead)), minStalledBytes-len(b.ahead))
+		size := minStalledBytes - len(b.ahead)
+		if len(b.ahead) < minProbeBytes {
+			size = minProbeBytes - len(b.ahead)
+		}
 		b.ahead = slices.Grow(b.ahead, size)
 		free := b.ahead[len(b.ahead):][:size]
 		b.mu.Unlock()

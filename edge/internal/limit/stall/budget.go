@@ -22,7 +22,7 @@ const (
 	RequestWindow = 512 << 10
 	// ResponseWindow is the flow-control window of a replica's gRPC response. Replicas are near, so it can be
 	// smaller.
-	ResponseWindow = 256 << 10
+	ResponseWindow = 128 << 10
 	// streamCost is what a stalled stream counts as in either direction. For a response, the difference from its
 	// window covers the buffers and goroutines of the two connections.
 	streamCost = RequestWindow

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"runtime"
 )
 
 // From RFC 9113.
@@ -15,6 +16,10 @@ const (
 	settingMaxConcurrentStreams = 3
 	settingMaxFrameSize         = 5
 )
+
+// maxBytesPerTurn is how much a connection reads before it lets other goroutines run. Otherwise a busy edge would
+// fill the windows of all streams before package stall can tell which of them are stalled.
+const maxBytesPerTurn = 64 << 10
 
 // cappedSettingsConn is an HTTP/2 connection to a replica. It lowers two of the limits that the replica offers in
 // its first frame, for which net/http has no options:
@@ -27,6 +32,7 @@ type cappedSettingsConn struct {
 	onClose               func()
 	firstFrame            *bytes.Reader // what is left to read of it; nil before it has arrived
 	hasUnreportedSettings bool
+	bytesThisTurn         int
 }
 
 func (c *cappedSettingsConn) Read(p []byte) (int, error) {
@@ -46,7 +52,13 @@ func (c *cappedSettingsConn) Read(p []byte) (int, error) {
 		c.hasUnreportedSettings = false
 		c.onSettings()
 	}
-	return c.Conn.Read(p)
+	if c.bytesThisTurn >= maxBytesPerTurn {
+		c.bytesThisTurn = 0
+		runtime.Gosched()
+	}
+	n, err := c.Conn.Read(p)
+	c.bytesThisTurn += n
+	return n, err
 }
 
 func (c *cappedSettingsConn) Close() error {
