@@ -11,9 +11,9 @@ import (
 // chunkLineFilter makes net/http accept blanks before a chunk extension, as in "1 ; x=y" (RFC 9112 §7.1.1). net/http
 // has no hook for that, so the filter changes the first blank to a semicolon before net/http reads it.
 //
-// net/http alone decides where a body begins and whether it is chunked. Once a header has mentioned "chunked", each read
-// stops at a blank line, so that none of the body is in net/http's buffer when the handler starts. A request that was
-// read together with the previous one is left unfiltered.
+// net/http alone decides where a body begins and whether it is chunked. Once a header has mentioned "chunked", each
+// read stops at a blank line, so that none of the body is in net/http's buffer when the handler starts. A request that
+// was read together with the previous one is left unfiltered.
 type chunkLineFilter struct {
 	isReadingHeader  atomic.Bool
 	matchedBytes     atomic.Int32                 // how much of "chunked" the header has shown

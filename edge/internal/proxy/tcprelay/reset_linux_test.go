@@ -26,7 +26,9 @@ func abort(c *net.TCPConn) {
 }
 
 // inBothDirections runs test with the client and the server in each role.
-func inBothDirections(t *testing.T, checkInterval time.Duration, test func(t *testing.T, a, b *net.TCPConn, wait func())) {
+func inBothDirections(
+	t *testing.T, checkInterval time.Duration, test func(t *testing.T, a, b *net.TCPConn, wait func()),
+) {
 	t.Run("client and server", func(t *testing.T) {
 		client, server, wait := startRelay(t.Context(), t, checkInterval)
 		test(t, client, server, wait)
