@@ -24,7 +24,8 @@ include deploy/release/targets.mk
 
 .PHONY: run build install test test-race test-long lint generate up down help help-all FORCE
 run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] STATE=dir
-	@exec env $(user_go_env) bin/local -f "$(subst $(comma)," -f ",$(MANIFEST))" --state "$(STATE)"
+	@IFS=, read -ra files <<<"$(MANIFEST)" && files=("$${files[@]/#\~/$$HOME}") && state="$(STATE)" && \
+	  exec env $(user_go_env) bin/local "$${files[@]/#/-f=}" --state "$${state/#\~/$$HOME}"
 build: programs ## build the slimfaas command and the server programs into bin/
 install: install-command ## install the slimfaas command into Go's bin directory, or into GOBIN
 test: unit-plain integration-plain ## run the unit tests and the short integration tests
