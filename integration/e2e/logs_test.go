@@ -87,7 +87,7 @@ func TestLogs(t *testing.T) {
 	jobs.WaitForRun("reader", runID, "Succeeded")
 	waitForBody("/job/reader/"+runID+"/logs?tail=3", http.StatusOK, "the end")
 
-	waitForBody("/logs/library", http.StatusNotFound, "has printed nothing")
+	waitForBody("/logs/library", http.StatusNotFound, `of library: \"fn-library-0\" has printed nothing`)
 	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", harness.JSONHeader,
 		[]byte(`{"Replicas":2}`)); status != http.StatusOK {
 		t.Fatalf("%d %s %v", status, respBody, err)

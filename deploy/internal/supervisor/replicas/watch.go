@@ -60,10 +60,17 @@ func (f *Fleet) CopyReplicaLog(
 		err = f.opts.ProcessManager.CopyLog(ctx, w, replica, options, nil)
 	}
 	if errors.Is(err, process.ErrNoLog) {
-		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknownFunction, replica)
+		return noOutputError{replica}
 	}
 	return err
 }
+
+// noOutputError says that a replica has no log. The API reports it as 404, although the function may exist.
+type noOutputError struct{ replica string }
+
+func (e noOutputError) Error() string { return fmt.Sprintf("%q has printed nothing", e.replica) }
+
+func (noOutputError) Unwrap() error { return localapi.ErrUnknownFunction }
 
 // isReplicaName reports whether name is a valid replica name of the function. The name becomes part of a file
 // path.

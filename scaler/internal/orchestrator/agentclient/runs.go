@@ -93,12 +93,20 @@ func responseError(response *http.Response, operation string) error {
 	case http.StatusPreconditionFailed:
 		sentinel = orchestrator.ErrStaleEpoch
 	case http.StatusNotFound:
-		sentinel = orchestrator.ErrNotFound
+		return fmt.Errorf("%s: %w", operation, notFoundError(errorMessage(errorBody.Error, rawBody)))
 	case http.StatusServiceUnavailable:
 		sentinel = orchestrator.ErrUnreachable
 	}
 	return fmt.Errorf("%s: %w: %s", operation, sentinel, errorMessage(errorBody.Error, rawBody))
 }
+
+// notFoundError is orchestrator.ErrNotFound with the agent's message, which says what is missing: a workload, a run
+// or only its output.
+type notFoundError string
+
+func (e notFoundError) Error() string { return string(e) }
+
+func (notFoundError) Unwrap() error { return orchestrator.ErrNotFound }
 
 // CopyRunOutput implements orchestrator.Runner.
 func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
