@@ -2,8 +2,10 @@ package httpapi
 
 import (
 	"net/http"
+	"runtime"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -23,6 +25,9 @@ func (a *API) InternalHandler() http.Handler {
 }
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
+	if grpcwire.IsCall(r) {
+		growStack()
+	}
 	info := &RequestInfo{}
 	r = a.beginRequest(w, r, info, onInternalListener)
 	if a.StallBudget != nil && stall.MayStall(r) {
@@ -30,6 +35,15 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener b
 		return
 	}
 	a.runHandler(r, info, a.dispatch)
+}
+
+// growStack gives the goroutine of a gRPC call, which is new, the stack that the call needs. The runtime
+// would otherwise double the stack several times, and copy and adjust a deep chain of frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // beginRequest initializes info for r, which has just been read. It returns r with its tracing span attached.

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 // http2Pool holds the HTTP/2 connections to replicas. It lends each to one client connection at a time, for as long
@@ -141,7 +143,8 @@ func dialHTTP2(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 	c := ctx.Value(dialingConnKey{}).(*http2Conn)
 	return &cappedSettingsConn{
-		Conn: conn, onSettings: func() { close(c.speaksHTTP2) }, onClose: func() { c.markClosed(nil) },
+		Conn:       &batchingConn{Conn: socket.WithRawSyscalls(conn)},
+		onSettings: func() { close(c.speaksHTTP2) }, onClose: func() { c.markClosed(nil) },
 	}, nil
 }
 
