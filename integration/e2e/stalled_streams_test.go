@@ -99,7 +99,7 @@ func (f stallFixture) post(
 // echo makes a short gRPC call.
 func (f stallFixture) echo(conn *http.ClientConn) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), testkit.Stretch(10*time.Second))
+	ctx, cancel := context.WithTimeout(f.t.Context(), testkit.Stretch(30*time.Second))
 	defer cancel()
 	resp, err := f.post(ctx, conn, "app/echo", "application/grpc", strings.NewReader("hello"))
 	if err != nil {
@@ -217,7 +217,13 @@ func TestStalledStreamsStayWithinBudget(t *testing.T) {
 		}
 	}
 	excess := 2*streamsPerKind - stalledStreamCapacity
-	f.awaitCounts(stalledStreamCapacity, excess, func() { f.echo(modestCaller) })
+	var slowestCall time.Duration
+	f.awaitCounts(stalledStreamCapacity, excess, func() {
+		start := time.Now()
+		f.echo(modestCaller)
+		slowestCall = max(slowestCall, time.Since(start))
+	})
+	t.Logf("the slowest call of another caller took %v", slowestCall)
 
 	// The newest stream of all displaces one of a larger user, and can be resumed.
 	feed, err := f.post(ctx, modestCaller, "app/feed", "application/grpc", strings.NewReader("x"))

@@ -54,7 +54,9 @@ func TestHTTP2CallerIsNotBlamedForFunctionThatReadsLate(t *testing.T) {
 
 func TestStalledHTTP2BodyEndsOnlyItsOwnStream(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}))
 	p.forwarder.CallerIdleTimeout = 200 * time.Millisecond
 	p.callTimeout = time.Minute
 	conn := dialH2C(t, p.addr)
