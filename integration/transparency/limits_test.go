@@ -1,0 +1,178 @@
+package transparency
+
+import "time"
+
+var (
+	onlyLoop  = []engine{eventLoop}
+	onlyHTTP1 = engines[:3]
+	onlyHTTP2 = engines[3:]
+)
+
+// limits has the timers and limits that an exchange with a healthy function can meet, by the name of their constant
+// or setting. The values are read from the source code. A limit that has several effects has an entry for each, with a
+// suffix after a comma.
+var limits = map[string]limit{
+	// The caller's connection.
+	"eventloop.firstRequestTimeout": {probe: silentConnection, engines: onlyLoop},
+	"serve.firstRequestGracePeriod": {probe: silentConnection},
+	"serve.silentConnTimeout":       {probe: silentConnection, protection: "unused connection", engines: onlyHTTP1},
+	"serve.HeaderTimeout":           {probe: pausedHeader, protection: "unused connection", engines: onlyHTTP1},
+	"EDGE_IDLE_TIMEOUT":             {probe: idleConnection, protection: "unused connection"},
+	"serve.minIdleToReclaim":        {probe: idleConnection},
+	"serve.pingIdleTime":            {probe: pausedResponse, engines: onlyHTTP2},
+	"serve.keepAliveSeconds":        {probe: inSeconds(pausedResponse), engines: onlyLoop},
+	"serve.pingTimeout":             {probe: pausedResponse, engines: onlyHTTP2},
+	"serve.defaultMaxStreams":       {probe: overlapping, engines: onlyHTTP2},
+	"EDGE_MAX_CONNECTIONS":          {probe: overlapping, protection: "connections", lowered: 40},
+	"EDGE_CALLER_PERCENT":           {probe: upgradesOfHundred, protection: "share", lowered: 20},
+	"EDGE_MAX_UPGRADED":             {probe: overUpgrade(overlapping), protection: "capacity", lowered: 20},
+
+	// Hosts that have vanished.
+	"deadpeer.deadPeerTimeout":         {probe: overUpgrade(frozenClient), protection: "dead peer", engines: onlyLoop},
+	"deadpeer.deadPeerTimeout,replica": {probe: overUpgrade(frozenReplica), protection: "dead peer", engines: onlyLoop},
+	"deadpeer.sweepInterval":           {probe: overUpgrade(frozenClient), engines: onlyLoop},
+
+	// The request header.
+	"eventloop.partialReadTimeout": {probe: pausedHeader, engines: onlyLoop},
+	"serve.FastPathBufferSize":     {probe: requestHeader},
+	"http1.maxReusedFields":        {probe: requestFields},
+	"serve.MaxHeaderBytes":         {probe: requestHeader},
+	"EDGE_MAX_HEADER_BYTES":        {probe: requestHeader, protection: "request header"},
+	"EDGE_MAX_URI_BYTES":           {probe: target, protection: "target"},
+	"validate.MaxHeaders":          {probe: requestFields, protection: "request header"},
+	"header.MaxHops":               {probe: hops, protection: "loop", isExact: true},
+
+	// The cold start.
+	"EDGE_PARKED_PER_FUNCTION": {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
+	"EDGE_PARKED_TOTAL":        {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
+	"replica.warmupResponses":  {probe: in(justWoken, simultaneous)},
+	"replica.warmupDuration":   {probe: in(justWoken, lateResponse)},
+	"call.startupGracePeriod":  {probe: in(justWoken, lateResponse)},
+
+	// The replica's connection.
+	"upstream.idleConnTimeout":     {probe: idleConnection},
+	"upstream.maxIdlePerAddress":   {probe: simultaneous, engines: onlyLoop},
+	"proxy.maxBoundConns":          {probe: withLogin(simultaneous), engines: onlyHTTP2},
+	"proxy.challengeUploadTimeout": {probe: withLogin(lateIgnoredBody)},
+	"replica.uncapThreshold":       {probe: simultaneous},
+
+	// The request body.
+	"serve.bodyWaitTimeout":       {probe: pausedUpload, engines: onlyHTTP1},
+	"upstream.maxInlineBodyBytes": {probe: requestBody},
+	"EDGE_MAX_BODY_BYTES":         {probe: requestBody, protection: "request body", engines: []engine{eventLoop, http2}},
+	"EDGE_CALLER_IDLE_TIMEOUT":    {probe: pausedUpload, protection: "slow upload"},
+	"bodyrate.MinBytesPerSecond":  {probe: slowUpload(512), protection: "slow upload"},
+	"proxy.maxDiscardBytes":       {probe: ignoredBody},
+	"proxy.bodyDrainTimeout":      {probe: lateIgnoredBody},
+	"proxy.readerStopTimeout":     {probe: lateIgnoredBody},
+	"proxy.serverDiscardTimeout":  {probe: lateIgnoredBody},
+	"serve.lingerReadTimeout":     {probe: lateIgnoredBody},
+	"serve.lingerTimeout":         {probe: lateIgnoredBody},
+
+	// The response header.
+	"proxy.EventLoopResponseTimeout":      {probe: lateResponse, engines: onlyLoop},
+	"call.defaultTimeout":                 {probe: lateResponse, protection: "response timeout"},
+	"upstream.readBufferSize":             {probe: responseHeader},
+	"proxy.MaxEventLoopHeaderBytes":       {probe: responseHeader, engines: onlyLoop},
+	"upstream.maxResponseHeaderBytes":     {probe: responseHeader, protection: "response header"},
+	"upstream.maxPooledHeaderBufferBytes": {probe: bothBodies},
+
+	// The response body.
+	"socket.maxRawWriteBytes":         {probe: bothBodies},
+	"proxy.maxBufferedBodyBytes":      {probe: chunkedResponse},
+	"proxy.maxCopiedPayloadBytes":     {probe: chunkedResponse, engines: onlyLoop},
+	"http1.maxBufferedBodyStartBytes": {probe: chunkedResponse, engines: onlyHTTP1},
+	"http1.writeBufferSize":           {probe: responseBody, engines: onlyHTTP1},
+	"http1.maxPendingBytes":           {probe: responseBody, engines: onlyHTTP1},
+	"serve.http2MaxFrameBytes":        {probe: bothBodies, engines: onlyHTTP2},
+	"serve.http2BytesPerTurn":         {probe: bothBodies, engines: onlyHTTP2},
+	"serve.maxBatchBytes":             {probe: responseBody, engines: onlyHTTP2},
+	"serve.maxUnsentBytes":            {probe: unreadBodies, engines: onlyHTTP2},
+	"upstream.maxTrailerBytes":        {probe: responseTrailer, protection: "response framing"},
+	"upstream.maxChunkLineBytes":      {probe: chunkExtension, protection: "response framing"},
+	"upstream.maxChunkOverhead":       {probe: chunkExtensions, protection: "response framing"},
+	"eventloop.readBufferSize":        {probe: responseBody, engines: onlyLoop},
+	"eventloop.halfCloseTimeout":      {probe: pausedResponse, engines: onlyLoop},
+	"EDGE_CALLER_IDLE_TIMEOUT,reader": {probe: pausedReader, protection: "slow reader"},
+
+	// Upgraded connections.
+	"tcprelay.minTunnelBufferBytes":   {probe: overUpgrade(bothBodies)},
+	"tcprelay.maxTunnelBufferBytes":   {probe: overUpgrade(bothBodies)},
+	"tcprelay.largeBufferBytes":       {probe: overUpgrade(bothBodies)},
+	"tcprelay.halfCloseCheckInterval": {probe: overUpgrade(pausedResponse)},
+	"call.defaultTimeout,upgrade":     {probe: overUpgrade(pausedResponse)},
+
+	// HTTP/2 streams that nobody reads.
+	"stall.RequestWindow":    {probe: unreadBodies, engines: onlyHTTP2},
+	"stall.ResponseWindow":   {probe: overGRPC(unreadBodies)},
+	"stall.minStalledBytes":  {probe: unreadBodies, engines: onlyHTTP2},
+	"stall.minProbeBytes":    {probe: unreadBodies, engines: onlyHTTP2},
+	"EDGE_MAX_STALLED_BYTES": {probe: overGRPC(stalledReaders), protection: "stalled streams", lowered: 4 << 20},
+	"stall.stallDelay":       {probe: pausedReplica, engines: onlyHTTP2},
+
+	// gRPC.
+	"proxy.maxReplayBytes":            {probe: overGRPC(requestBody)},
+	"proxy.minReplayBufferBytes":      {probe: overGRPC(requestBody)},
+	"upstream.maxBytesPerTurn":        {probe: overGRPC(bothBodies)},
+	"upstream.maxFrameBytes":          {probe: overGRPC(bothBodies)},
+	"call.defaultTimeout,grpc":        {probe: overGRPC(lateResponse)},
+	"EDGE_CALLER_IDLE_TIMEOUT,grpc":   {probe: overGRPC(pausedUpload)},
+	"bodyrate.MinBytesPerSecond,grpc": {probe: overGRPC(slowUpload(512))},
+	"EDGE_MAX_BODY_BYTES,grpc":        {probe: overGRPC(duplexBody), isHeavy: true},
+
+	// Inherited from net/http.
+	"net/http.bufferBeforeChunkingBytes": {probe: chunkedResponse, inherited: 2 << 10},
+	"net/http.maxPostHandlerReadBytes":   {probe: ignoredBody, inherited: 256 << 10},
+	"net/http.rstAvoidanceDelay":         {probe: lateIgnoredBody, inherited: int(500 * time.Millisecond)},
+	"net/http.headerTableBytes":          {probe: requestHeader, inherited: 4 << 10, engines: onlyHTTP2},
+	"net/http.maxTrailerBytes":           {probe: requestTrailer, inherited: 4 << 10, protection: "request trailer", engines: onlyHTTP1},
+	"net/http.initialWindowBytes":        {probe: unreadBodies, inherited: 65535, engines: onlyHTTP2},
+	"net/http.initialMaxStreams":         {probe: overGRPC(simultaneous), inherited: 100},
+}
+
+// notLimits has the other constants and settings of the request path, under the reason why they have no scenario.
+var notLimits = map[string]string{
+	"It is part of an encoding, or a marker.": `
+		upstream.chunkPrefixLen upstream.chunkSuffixLen tcprelay.version2Proxy tcprelay.tcpOverIPv4 tcprelay.tcpOverIPv6
+		upstream.frameHeaderBytes upstream.frameTypeSettings upstream.settingBytes upstream.settingMaxFrameSize
+		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength
+		http1.eachByte http1.maxDigits upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes
+		serve.recordHeaderBytes serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS
+		serve.lowerCaseBit serve.unreachableSize upstream.codeRefusedStream`,
+	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
+		serve.minRequestsPerDetachment serve.maxShortDetachments serve.monitorInterval serve.exhaustionLogInterval
+		eventloop.deadlineCheckInterval eventloop.maxAcceptsPerTurn eventloop.maxReadsPerTurn
+		eventloop.measurementPeriod eventloop.maxWaitHoldingP tcprelay.maxBulkBuffers upstream.closeGracePeriod
+		wake.minWakeBackoff wake.maxWakeBackoff wake.fallbackPollInterval wake.explicitWakeTimeout
+		wake.keepAwakeInterval wake.retryMargin wake.probeInterval wake.maxConcurrentProbes wake.probeTimeout
+		wake.shortConnectTimeout quota.warnInterval ports.maxReportedFailures ports.maxReportedDrops
+		ports.maxReasonBytes ports.dropRetention ports.dropNoticeInterval ports.listenRetryInterval ports.maxListeners
+		stall.warnInterval replica.maxReplicas replica.maxDetails deadpeer.maxProbeInterval
+		tcprelay.maxDeliveryPollInterval`,
+	"It applies only if the replica fails or cannot be reached, so there is no direct exchange to compare with.": `
+		upstream.DialTimeout upstream.RedialTimeout upstream.maxStaleConns upstream.unreliableTTL proxy.maxStaleConns
+		eventloop.connectTimeout proxy.shutdownNoticeTimeout proxy.shutdownPollInterval proxy.maxReasonBytes
+		proxy.minBusyDialTimeout proxy.fullTimeoutEveryNthDial proxy.acceptDelay call.reconnectDelay call.maxRetryAfter
+		call.crashRetryAfter replica.failureThreshold replica.minSuspicionDuration replica.maxSuspicionDuration
+		replica.restartWindow replica.crashLoopMinCrashes replica.crashLoopMinDuration replica.skipEveryNthSignal
+		replica.timeoutReportWindow replica.dialFailureConfirmDelay proxy.maxRefusals proxy.refusalBackoff`,
+	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
+	"It only chooses among several replicas.": `
+		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
+	"It applies only while the edge shuts down, or has run out of file descriptors.": `
+		EDGE_DRAIN EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout
+		serve.batchCloseTimeout serve.attachTimeout serve.spareDescriptorCount serve.reclaimBatchSize
+		serve.reclaimRetryDelay serve.maxLingeringConns upstream.freeDescriptorTimeout serve.maxChecks
+		serve.requiredChecks serve.maxCount`,
+	"It belongs to a feature that a function or an operator must ask for.": `
+		call.maxPreferredWait call.nonWakingWaitTimeout call.nonWakingPollInterval call.waitingPageDelay
+		call.leasePollInterval shed.minInterval EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW
+		EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER EDGE_ACCESS_LOG_PER_SECOND tcprelay.pipeBytes
+		tcprelay.maxPipes tcprelay.maxIdlePipes tcprelay.smallBufferBytes
+		ports.admissionWaitTimeout ports.admissionPollInterval ports.maxAdmissionWaiters`,
+	"It does not apply to sync calls on the public listener.": `
+		serve.IdleTimeout serve.http2WriteByteTimeout serve.readyCheckTimeout replica.runAddressTimeout EDGE_MAX_POLLS
+		EDGE_KEYLESS_MAX_DELAY EDGE_DELIVERIES EDGE_DELIVERY_BYTES EDGE_MAX_ASYNC_BODY EDGE_ASYNC_UPLOADS
+		EDGE_EVENT_MAX_BODY_BYTES EDGE_ASYNC_TAKING EDGE_ASYNC_TAKING_BYTES EDGE_EVENT_CONCURRENCY EDGE_SCALE_MAX
+		EDGE_FILE_TRANSFERS`,
+}

@@ -1,0 +1,239 @@
+package transparency
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+var (
+	// basePrograms is a directory with the programs of another commit. Their timers cannot be shortened.
+	basePrograms = os.Getenv("SLIMFAAS_BASE_BIN")
+	isFullSize   = os.Getenv("SLIMFAAS_FULL") != "" || basePrograms != ""
+
+	callerIdleTimeout = shortened(time.Minute)
+	responseTimeout   = shortened(2 * time.Minute)
+	// outlasting is longer than both.
+	outlasting = responseTimeout + callerIdleTimeout/2
+)
+
+// timerDivisor is the factor by which the short run shortens the timers.
+const timerDivisor = 5
+
+func shortened(d time.Duration) time.Duration {
+	if isFullSize {
+		return d
+	}
+	return d / timerDivisor
+}
+
+// shortSettings replace defaults that are too long or too large for the short run. The other timeouts must not be
+// set, because an explicit value also applies to gRPC, so package timescale shortens their defaults.
+var shortSettings = map[string]string{"EDGE_IDLE_TIMEOUT": "20s", "EDGE_MAX_BODY_BYTES": "9437184"}
+
+// A stack is SlimFaas with the edges and functions that some scenarios need.
+type stack struct {
+	*cluster.Cluster
+	*fixture
+	edges []string       // the environment of each edge
+	ports map[string]int // each function's port on the first edge; those on the next two follow
+}
+
+// A fixture is what all stacks share.
+type fixture struct {
+	dir      string // has the application's records
+	edge     string // the program
+	tlsFile  string // has the certificate and its key
+	tlsRoots *x509.CertPool
+	direct   map[server]route
+}
+
+func newFixture(t *testing.T) *fixture {
+	fx := &fixture{dir: t.TempDir(), direct: map[server]route{}, tlsRoots: x509.NewCertPool()}
+	fx.edge = filepath.Join(cmp.Or(basePrograms, cluster.Bin()), "edge")
+	if !isFullSize {
+		fx.edge = filepath.Join(fx.dir, "edge")
+		flags := fmt.Sprint("-ldflags=-s -w -X github.com/slimfaas/slimfaas/shared/timescale.divisorText=", timerDivisor)
+		build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", flags, "-o", fx.edge, "../../edge")
+		build.Env = append(os.Environ(), "CGO_ENABLED=0")
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("building an edge with shortened timers: %v\n%s", err, out)
+		}
+	}
+
+	source := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate, which covers *.example.com
+	source.Close()
+	fx.tlsRoots.AddCert(source.Certificate())
+	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
+	harness.Must(t, err)
+	pair := slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	fx.tlsFile = filepath.Join(fx.dir, "tls.pem")
+	harness.Must(t, os.WriteFile(fx.tlsFile, pair, 0o600))
+
+	for _, server := range servers {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		harness.Must(t, err)
+		t.Cleanup(func() { l.Close() })
+		go (&app{server: server, recordDir: fx.dir}).serve(t.Context(), l)
+		fx.direct[server] = route{address: l.Addr().String()}
+	}
+	return fx
+}
+
+// function returns the name of the scenario's function. A limit that counts waiting requests needs its own.
+func (s scenario) function() string {
+	if s.edgeEnv != "" && s.state == asleep {
+		return strings.ToLower(strings.NewReplacer("_", "-", ",", "-").Replace(s.name))
+	}
+	return string(s.state) + "-" + string(s.server)
+}
+
+// edgeEnvOf returns the environment of the edge that serves a scenario.
+func (fx *fixture) edgeEnvOf(s scenario) string {
+	env := s.edgeEnv
+	if s.entrance == byTLS {
+		env += fmt.Sprintf(" EDGE_TLS_CERT_FILE='%[1]s' EDGE_TLS_KEY_FILE='%[1]s'", fx.tlsFile)
+	}
+	if s.entrance == byTLS && s.engine == fastPath {
+		return env // the event loop never serves TLS
+	}
+	return env + engineEnv[s.engine]
+}
+
+var engineEnv = map[engine]string{fastPath: " EDGE_EVENT_LOOP=false", netHTTP: " EDGE_FAST_LANE=false"}
+
+// plainEdges are the environments of the first edges, which open the functions' ports.
+var plainEdges = []string{"", engineEnv[fastPath], engineEnv[netHTTP]}
+
+// start starts a stack for the scenarios, and waits until each edge can reach the functions that are awake.
+func (fx *fixture) start(t *testing.T, scenarios []scenario) *stack {
+	st := &stack{fixture: fx, edges: slices.Clone(plainEdges), ports: map[string]int{}}
+	functions := map[string]scenario{}
+	for _, s := range scenarios {
+		functions[s.function()] = s
+		if env := fx.edgeEnvOf(s); !slices.Contains(st.edges, env) {
+			st.edges = append(st.edges, env)
+		}
+	}
+	self, err := filepath.Abs(os.Args[0])
+	harness.Must(t, err)
+	firstPort := cluster.ReservePortRange(t, len(plainEdges)*len(functions))
+	var manifest strings.Builder
+	for i, name := range slices.Sorted(maps.Keys(functions)) {
+		st.ports[name] = firstPort + len(plainEdges)*i
+		fmt.Fprintf(&manifest, `  %[1]s:
+    command: [%[2]q]
+    environment: {TRANSPARENCY_RECORDS: %[3]q, TRANSPARENCY_SERVER: %[4]s, TRANSPARENCY_GATE: %[8]q}
+    annotations:
+      SlimFaas/Host: %[1]s.example.com
+      SlimFaas/Listen: "%[5]d,%[6]d,%[7]d"
+`, name, self, fx.dir, functions[name].server, st.ports[name], st.ports[name]+1, st.ports[name]+2,
+			functions[name].startGate())
+		if !functions[name].startsAsleep() {
+			manifest.WriteString("      SlimFaas/ReplicasMin: \"1\"\n")
+		}
+	}
+	st.Cluster = cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: len(st.edges), Ports: 60, NoRestart: true, Programs: basePrograms, Functions: manifest.String(),
+		Env: []string{"EDGE_PUBLIC_ADDRESS=127.0.0.1:0"}, Prelude: map[string]string{"edge": st.edgeScript()},
+	})
+	for name, s := range functions {
+		if !s.startsAsleep() {
+			harness.WaitForReadyReplicas(st.Cluster, name, 1)
+		}
+	}
+	st.awaitEdges(t, scenarios)
+	return st
+}
+
+// startGate returns the gate that holds the function's start until the requests for it are waiting.
+func (s scenario) startGate() string {
+	if s.state != asleep {
+		return ""
+	} else if s.edgeEnv != "" {
+		return s.function()
+	}
+	return string(asleep)
+}
+
+func (s scenario) startsAsleep() bool { return s.state == asleep || s.state == justWoken }
+
+// edgeScript returns the shell code that starts each edge with its environment.
+func (st *stack) edgeScript() string {
+	var script strings.Builder
+	if !isFullSize {
+		for name, value := range shortSettings {
+			fmt.Fprintf(&script, "export %s=%s\n", name, value)
+		}
+	}
+	for i, env := range st.edges {
+		if i < len(plainEdges) {
+			var ports []string
+			for _, first := range st.ports {
+				ports = append(ports, strconv.Itoa(first+i))
+			}
+			env += " EDGE_LISTEN_PORTS=" + strings.Join(ports, ",")
+		}
+		fmt.Fprintf(&script, "[ \"$EDGE_NAME\" != edge-%d ] || export %s\n", i, env)
+	}
+	return script.String() + fmt.Sprintf(`exec '%s' "$@"`, st.edge)
+}
+
+// awaitEdges ends the warm-up of the functions that are awake, on each route that a scenario takes.
+func (st *stack) awaitEdges(t *testing.T, scenarios []scenario) {
+	done := map[[2]string]bool{}
+	for _, s := range scenarios {
+		via := st.route(s)
+		key := [2]string{via.address, s.function()}
+		if s.startsAsleep() || done[key] {
+			continue
+		}
+		done[key] = true
+		st.Eventually(30*time.Second, "a response by "+s.fullName(), func() error {
+			c := newClient(t.Context(), via)
+			defer c.close()
+			for range 10 {
+				if seen := c.do(request{}); seen.outcome() != "200 complete" {
+					return fmt.Errorf("%v", seen)
+				}
+			}
+			return nil
+		})
+	}
+}
+
+func (st *stack) edgeIndex(s scenario) int { return slices.Index(st.edges, st.edgeEnvOf(s)) }
+
+func (st *stack) route(s scenario) route {
+	via := route{host: s.function() + ".example.com", http2: s.engine == http2}
+	via.address = strings.TrimPrefix(st.URL(st.edgeIndex(s)), "http://")
+	switch s.entrance {
+	case byPath:
+		via.host = "localhost"
+		via.prefix = "/function/" + s.function()
+	case byPort:
+		via.host = "localhost"
+		via.address = fmt.Sprint("127.0.0.1:", st.ports[s.function()]+st.edgeIndex(s))
+	case byTLS:
+		via.tls = &tls.Config{RootCAs: st.tlsRoots, ServerName: via.host}
+	}
+	return via
+}
