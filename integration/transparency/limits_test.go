@@ -114,6 +114,7 @@ var limits = map[string]limit{
 	"proxy.maxReplayBytes":            {probe: overGRPC(requestBody)},
 	"proxy.minReplayBufferBytes":      {probe: overGRPC(requestBody)},
 	"upstream.maxBytesPerTurn":        {probe: overGRPC(bothBodies)},
+	"upstream.maxBatchBytes":          {probe: overGRPC(bothBodies)},
 	"upstream.maxFrameBytes":          {probe: overGRPC(bothBodies)},
 	"call.defaultTimeout,grpc":        {probe: overGRPC(lateResponse)},
 	"EDGE_CALLER_IDLE_TIMEOUT,grpc":   {probe: overGRPC(pausedUpload)},
