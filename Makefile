@@ -19,7 +19,7 @@ comma    := ,
 root     := "$(CURDIR)"
 
 include deploy/targets.mk .tools/targets.mk
-include integration/targets.mk $(addprefix integration/,$(addsuffix /targets.mk,bench web compose kube))
+include integration/targets.mk $(addprefix integration/,$(addsuffix /targets.mk,bench web compose kube transparency))
 include deploy/release/targets.mk
 
 .PHONY: run build install test test-race test-long lint generate up down help help-all FORCE

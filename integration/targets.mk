@@ -38,8 +38,8 @@ unit-race: bin/race/detector
 
 .PHONY: integration integration-plain integration-race integration-short integration-long manual
 # The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in
-# upgrade skip themselves without BASE. manual has a target of its own. All other packages are quick.
-quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers|manual)$$')
+# upgrade skip themselves without BASE. manual and transparency have targets of their own. The others are quick.
+quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers|manual|transparency)$$')
 processes = go test -vet=off -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
 short_packages := ./e2e ./upgrade ./clients
 # These tests in e2e generate load or inject faults. Without the race detector, they are part of the long tests.

@@ -37,6 +37,7 @@ var suites = []suite{
 	{"test-long", "faults", `^integration/faults$`, "", "", "-parallel 128 ./faults"},
 	{"test-long", "faults", `^integration/(install|servers)$`, "", "", "$(processes) ./install ./servers"},
 	{"slow", "slow", `^integration/(clients|e2e|openapi)$`, slowTests, "", "slow_tests := " + slowTests},
+	{"transparency", "transparency", `^integration/transparency$`, "", "", "./transparency"},
 	{"timing", "timing", `^integration/timing$`, "^TestTiming", "timing", "^TestTiming)"},
 	{"e2e-install", "packages", `^integration/install$`, "", "timing", "-v ./install"},
 	{"e2e-install", "packages", `^deploy/release$`, "", "", "cd deploy/release && GOWORK=off go test ."},
