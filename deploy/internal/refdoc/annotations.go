@@ -70,6 +70,7 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	} {
 		retries.OwnTimeouts, retries.OwnStatuses = false, false // these only record that a value was written
 	}
+	spec.SyncTimeoutIsGiven = false                                  // so does this
 	return []any{string(function.Encode(spec)), spec.IdleCheck}, nil // the encoding leaves out the idle check
 }
 
