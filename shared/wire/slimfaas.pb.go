@@ -492,7 +492,8 @@ type Closure int32
 const (
 	Closure_CLOSURE_UNSPECIFIED Closure = 0 // none
 	Closure_CLOSURE_UPGRADED    Closure = 1 // upgraded connections, such as WebSockets
-	Closure_CLOSURE_ALL         Closure = 2 // upgraded connections and those to TCP ports
+	Closure_CLOSURE_ALL         Closure = 2 // all standing connections: upgraded ones, event streams and those to TCP ports
+	Closure_CLOSURE_SILENT      Closure = 3 // WebSockets and event streams, once they have been silent while this closure was in effect
 )
 
 // Enum value maps for Closure.
@@ -501,11 +502,13 @@ var (
 		0: "CLOSURE_UNSPECIFIED",
 		1: "CLOSURE_UPGRADED",
 		2: "CLOSURE_ALL",
+		3: "CLOSURE_SILENT",
 	}
 	Closure_value = map[string]int32{
 		"CLOSURE_UNSPECIFIED": 0,
 		"CLOSURE_UPGRADED":    1,
 		"CLOSURE_ALL":         2,
+		"CLOSURE_SILENT":      3,
 	}
 )
 
@@ -6839,7 +6842,10 @@ type Replica struct {
 	// worker is set for a worker, whose id is in instance. A worker has no host and no ports, so an older edge never calls it.
 	Worker *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
 	// closure is set while the replica's stop waits for the edges to close connections.
-	Closure       Closure `protobuf:"varint,12,opt,name=closure,proto3,enum=slimfaas.v1.Closure" json:"closure,omitempty"`
+	Closure Closure `protobuf:"varint,12,opt,name=closure,proto3,enum=slimfaas.v1.Closure" json:"closure,omitempty"`
+	// stop_notice is set if the replica is stopped although requests may be in progress. It tells their callers why, and
+	// which setting would have given them more time.
+	StopNotice    string `protobuf:"bytes,13,opt,name=stop_notice,json=stopNotice,proto3" json:"stop_notice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6956,6 +6962,13 @@ func (x *Replica) GetClosure() Closure {
 		return x.Closure
 	}
 	return Closure_CLOSURE_UNSPECIFIED
+}
+
+func (x *Replica) GetStopNotice() string {
+	if x != nil {
+		return x.StopNotice
+	}
+	return ""
 }
 
 // WorkerPlace names the edge that holds a worker's connection.
@@ -7740,7 +7753,11 @@ type FunctionLoad struct {
 	Unreachable []string `protobuf:"bytes,19,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// connections counts the open TCP connections, for display. As activity, they are counted like upgraded connections:
 	// in parked while they wait for a replica, and then in in_flight, streams and DrainReport.
-	Connections   uint32 `protobuf:"varint,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	Connections uint32 `protobuf:"varint,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	// standing counts the standing connections among in_flight, and silent the WebSockets and event streams among those
+	// on which nothing has been sent for five seconds. Older edges omit both.
+	Standing      uint32 `protobuf:"varint,31,opt,name=standing,proto3" json:"standing,omitempty"`
+	Silent        uint32 `protobuf:"varint,32,opt,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7911,6 +7928,20 @@ func (x *FunctionLoad) GetUnreachable() []string {
 func (x *FunctionLoad) GetConnections() uint32 {
 	if x != nil {
 		return x.Connections
+	}
+	return 0
+}
+
+func (x *FunctionLoad) GetStanding() uint32 {
+	if x != nil {
+		return x.Standing
+	}
+	return 0
+}
+
+func (x *FunctionLoad) GetSilent() uint32 {
+	if x != nil {
+		return x.Silent
 	}
 	return 0
 }
@@ -8394,8 +8425,10 @@ type DrainReport struct {
 	Replica string                 `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	Version *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"` // of the record applied
 	Open    uint32                 `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`      // in-flight + streams + deliveries on this replica
-	// How many of the open calls are upgraded or TCP connections. An edge that ignores Replica.closure omits it.
+	// How many of the open calls are standing connections; the others are requests. An edge that ignores
+	// Replica.closure omits it.
 	Connections   uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
+	ClosedSilent  uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8454,6 +8487,13 @@ func (x *DrainReport) GetOpen() uint32 {
 func (x *DrainReport) GetConnections() uint32 {
 	if x != nil {
 		return x.Connections
+	}
+	return 0
+}
+
+func (x *DrainReport) GetClosedSilent() uint32 {
+	if x != nil {
+		return x.ClosedSilent
 	}
 	return 0
 }
@@ -8964,15 +9004,17 @@ func (x *TableAsk) GetScaler() string {
 }
 
 type ExplainRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Query         *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                               // evaluates a query instead of explaining the function
-	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // lists the stored metrics
-	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                          // replaces the function's replicas first
-	CheckPause    bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // checks whether the function can be paused; if not, problem has the reason
-	WithStatus    bool                   `protobuf:"varint,11,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // asks every scaler, leading or not, for its status instead
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Function   string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Query      *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                               // evaluates a query instead of explaining the function
+	Metrics    bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // lists the stored metrics
+	Restart    bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                          // replaces the function's replicas first
+	CheckPause bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // checks whether the function can be paused; if not, problem has the reason
+	WithStatus bool                   `protobuf:"varint,11,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // asks every scaler, leading or not, for its status instead
+	// With restart or check_pause, how long open work may delay the stop, instead of the scaler's settings. 0 is no time.
+	DrainTimeoutMs *uint64 `protobuf:"varint,12,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3,oneof" json:"drain_timeout_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ExplainRequest) Reset() {
@@ -9045,6 +9087,13 @@ func (x *ExplainRequest) GetWithStatus() bool {
 		return x.WithStatus
 	}
 	return false
+}
+
+func (x *ExplainRequest) GetDrainTimeoutMs() uint64 {
+	if x != nil && x.DrainTimeoutMs != nil {
+		return *x.DrainTimeoutMs
+	}
+	return 0
 }
 
 // MetricsQuery is a PromQL query over the samples that the leading scaler has collected for triggers. Without a
@@ -10051,7 +10100,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xaa\x03\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xcb\x03\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -10065,7 +10114,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\astartup\x18\n" +
 	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\x120\n" +
 	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\x12.\n" +
-	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\";\n" +
+	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\x12\x1f\n" +
+	"\vstop_notice\x18\r \x01(\tR\n" +
+	"stopNotice\";\n" +
 	"\vWorkerPlace\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
@@ -10125,7 +10176,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tPortError\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x15\n" +
-	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xae\x05\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xe2\x05\n" +
 	"\fFunctionLoad\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\rR\binFlight\x12\x18\n" +
@@ -10150,7 +10201,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\boutcomes\x18\x11 \x01(\v2\x15.slimfaas.v1.OutcomesR\boutcomes\x12&\n" +
 	"\x0fparked_still_ms\x18\x12 \x01(\x04R\rparkedStillMs\x12 \n" +
 	"\vunreachable\x18\x13 \x03(\tR\vunreachable\x12 \n" +
-	"\vconnections\x18\x1e \x01(\rR\vconnections\"\xbd\x01\n" +
+	"\vconnections\x18\x1e \x01(\rR\vconnections\x12\x1a\n" +
+	"\bstanding\x18\x1f \x01(\rR\bstanding\x12\x16\n" +
+	"\x06silent\x18  \x01(\rR\x06silent\"\xbd\x01\n" +
 	"\bOutcomes\x12\x17\n" +
 	"\aages_ms\x18\x01 \x03(\x04R\x06agesMs\x12\x1a\n" +
 	"\bfailures\x18\x02 \x03(\rR\bfailures\x12\x14\n" +
@@ -10186,12 +10239,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
-	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\x8d\x01\n" +
+	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xb2\x01\n" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
 	"\x04open\x18\x03 \x01(\rR\x04open\x12 \n" +
-	"\vconnections\x18\x04 \x01(\rR\vconnections\"\xe3\x03\n" +
+	"\vconnections\x18\x04 \x01(\rR\vconnections\x12#\n" +
+	"\rclosed_silent\x18\x05 \x01(\rR\fclosedSilent\"\xe3\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -10237,7 +10291,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
-	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xd3\x01\n" +
+	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\x97\x02\n" +
 	"\x0eExplainRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.slimfaas.v1.MetricsQueryR\x05query\x12\x18\n" +
@@ -10247,7 +10301,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"checkPause\x12\x1f\n" +
 	"\vwith_status\x18\v \x01(\bR\n" +
-	"withStatus\"}\n" +
+	"withStatus\x12-\n" +
+	"\x10drain_timeout_ms\x18\f \x01(\x04H\x00R\x0edrainTimeoutMs\x88\x01\x01B\x13\n" +
+	"\x11_drain_timeout_ms\"}\n" +
 	"\fMetricsQuery\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12+\n" +
@@ -10347,11 +10403,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x16REPLICA_STATE_STARTING\x10\x02\x12\x17\n" +
 	"\x13REPLICA_STATE_READY\x10\x03\x12\x1a\n" +
 	"\x16REPLICA_STATE_DRAINING\x10\x04\x12\x16\n" +
-	"\x12REPLICA_STATE_GONE\x10\x05*I\n" +
+	"\x12REPLICA_STATE_GONE\x10\x05*]\n" +
 	"\aClosure\x12\x17\n" +
 	"\x13CLOSURE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CLOSURE_UPGRADED\x10\x01\x12\x0f\n" +
-	"\vCLOSURE_ALL\x10\x02*e\n" +
+	"\vCLOSURE_ALL\x10\x02\x12\x12\n" +
+	"\x0eCLOSURE_SILENT\x10\x03*e\n" +
 	"\tProbeKind\x12\x1a\n" +
 	"\x16PROBE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPROBE_KIND_NONE\x10\x01\x12\x13\n" +
@@ -10754,6 +10811,7 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
+	file_slimfaas_proto_msgTypes[114].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[115].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
