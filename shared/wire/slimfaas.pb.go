@@ -5137,6 +5137,7 @@ type ProcessStatus struct {
 	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`             // only the leading scaler, once it has listed the workloads
 	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"` // scalers only
 	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                              // the scaler runs on Kubernetes
+	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                  // edges only: who last woke each function in a wake loop
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5232,6 +5233,13 @@ func (x *ProcessStatus) GetUsesRbac() bool {
 		return x.UsesRbac
 	}
 	return false
+}
+
+func (x *ProcessStatus) GetWakers() []*Client {
+	if x != nil {
+		return x.Wakers
+	}
+	return nil
 }
 
 type CertificateStatus struct {
@@ -6518,7 +6526,10 @@ type FunctionRecord struct {
 	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set by a scaler of an
 	// older release, or if the function has problems or a misspelled stream annotation. Such a record says nothing about
 	// streams, and the function's subscriptions stay as they are.
-	ListsStreams  bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
+	ListsStreams bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
+	// wake_loop is how many times in a row the function was woken right after it went to sleep. It is 0 unless that has
+	// happened often enough to be a problem.
+	WakeLoop      uint32 `protobuf:"varint,80,opt,name=wake_loop,json=wakeLoop,proto3" json:"wake_loop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6728,6 +6739,13 @@ func (x *FunctionRecord) GetListsStreams() bool {
 	return false
 }
 
+func (x *FunctionRecord) GetWakeLoop() uint32 {
+	if x != nil {
+		return x.WakeLoop
+	}
+	return 0
+}
+
 // PortGrant tells the edges to listen on a port for a function. It holds everything that they need to serve the port.
 type PortGrant struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -6845,7 +6863,10 @@ type Replica struct {
 	Closure Closure `protobuf:"varint,12,opt,name=closure,proto3,enum=slimfaas.v1.Closure" json:"closure,omitempty"`
 	// stop_notice is set if the replica is stopped although requests may be in progress. It tells their callers why, and
 	// which setting would have given them more time.
-	StopNotice    string `protobuf:"bytes,13,opt,name=stop_notice,json=stopNotice,proto3" json:"stop_notice,omitempty"`
+	StopNotice string `protobuf:"bytes,13,opt,name=stop_notice,json=stopNotice,proto3" json:"stop_notice,omitempty"`
+	// keeps_sessions is set while a draining replica still takes the requests of its sessions (SlimFaas/SessionAffinity).
+	// The scaler clears it, and awaits every edge's report on that record, before it stops the replica.
+	KeepsSessions bool `protobuf:"varint,20,opt,name=keeps_sessions,json=keepsSessions,proto3" json:"keeps_sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6969,6 +6990,13 @@ func (x *Replica) GetStopNotice() string {
 		return x.StopNotice
 	}
 	return ""
+}
+
+func (x *Replica) GetKeepsSessions() bool {
+	if x != nil {
+		return x.KeepsSessions
+	}
+	return false
 }
 
 // WorkerPlace names the edge that holds a worker's connection.
@@ -8319,7 +8347,8 @@ func (x *AttemptsAsk) GetWithStatus() bool {
 type Attempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempts      []*Attempt             `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
-	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"` // only with with_status; an older edge omits it
+	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`   // only with with_status; an older edge omits it
+	Holders       []*Client              `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"` // only with with_status and a function: who has standing connections to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8368,6 +8397,82 @@ func (x *Attempts) GetStatus() *ProcessStatus {
 	return nil
 }
 
+func (x *Attempts) GetHolders() []*Client {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+// Client is a caller of a function, as one edge sees it. Only operators may be told about it.
+type Client struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Connections   uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`  // of a holder
+	AgeMs         uint64                 `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // of a waker's call, or of a holder's oldest connection
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Client) Reset() {
+	*x = Client{}
+	mi := &file_slimfaas_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Client) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Client) ProtoMessage() {}
+
+func (x *Client) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Client.ProtoReflect.Descriptor instead.
+func (*Client) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *Client) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *Client) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Client) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *Client) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 type WorkCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Begun         uint64                 `protobuf:"varint,1,opt,name=begun,proto3" json:"begun,omitempty"`
@@ -8378,7 +8483,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8390,7 +8495,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8403,7 +8508,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8427,15 +8532,17 @@ type DrainReport struct {
 	Open    uint32                 `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`      // in-flight + streams + deliveries on this replica
 	// How many of the open calls are standing connections; the others are requests. An edge that ignores
 	// Replica.closure omits it.
-	Connections   uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
-	ClosedSilent  uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
+	Connections  uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
+	ClosedSilent uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
+	// How many of the open calls were admitted during the drain, because of Replica.keeps_sessions.
+	Admitted      uint32 `protobuf:"varint,10,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8447,7 +8554,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8460,7 +8567,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -8498,6 +8605,13 @@ func (x *DrainReport) GetClosedSilent() uint32 {
 	return 0
 }
 
+func (x *DrainReport) GetAdmitted() uint32 {
+	if x != nil {
+		return x.Admitted
+	}
+	return 0
+}
+
 // DemandReport is the queue's demand, sent from its leader to the scalers. A change to or from zero is sent
 // immediately, and other changes every second. Every 5 s, a full report is sent in numbered parts.
 type DemandReport struct {
@@ -8521,7 +8635,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8533,7 +8647,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8546,7 +8660,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -8646,7 +8760,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8658,7 +8772,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8671,7 +8785,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -8716,7 +8830,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8728,7 +8842,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8741,7 +8855,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -8800,7 +8914,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8812,7 +8926,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8825,7 +8939,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -8922,7 +9036,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8934,7 +9048,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8947,7 +9061,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -8968,7 +9082,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8980,7 +9094,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8993,7 +9107,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9019,7 +9133,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9031,7 +9145,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9044,7 +9158,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9109,7 +9223,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9121,7 +9235,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9134,7 +9248,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9174,7 +9288,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9186,7 +9300,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9199,7 +9313,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9257,7 +9371,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9269,7 +9383,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9282,7 +9396,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9323,7 +9437,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9335,7 +9449,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9348,7 +9462,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9408,7 +9522,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9420,7 +9534,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9433,7 +9547,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -9492,7 +9606,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9504,7 +9618,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9517,7 +9631,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -9555,7 +9669,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9567,7 +9681,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9580,7 +9694,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -9966,7 +10080,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xb7\x03\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xe4\x03\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -9976,7 +10090,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06access\x18\x06 \x01(\v2\x1b.slimfaas.v1.AccessSettingsR\x06access\x12D\n" +
 	"\x0fconfig_warnings\x18\a \x01(\v2\x1b.slimfaas.v1.ConfigWarningsR\x0econfigWarnings\x12O\n" +
 	"\x13missing_permissions\x18\b \x03(\v2\x1e.slimfaas.v1.MissingPermissionR\x12missingPermissions\x12\x1b\n" +
-	"\tuses_rbac\x18\t \x01(\bR\busesRbac\"}\n" +
+	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
+	"\x06wakers\x18\n" +
+	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\"}\n" +
 	"\x11CertificateStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
 	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
@@ -10062,7 +10178,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xdd\x06\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xfa\x06\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -10090,7 +10206,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
 	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12!\n" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
-	"\rlists_streams\x18F \x01(\bR\flistsStreams\"\xd6\x01\n" +
+	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
+	"\twake_loop\x18P \x01(\rR\bwakeLoop\"\xd6\x01\n" +
 	"\tPortGrant\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12!\n" +
 	"\freplica_port\x18\x02 \x01(\rR\vreplicaPort\x12\x10\n" +
@@ -10100,7 +10217,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xcb\x03\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xf2\x03\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -10116,7 +10233,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\x12.\n" +
 	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\x12\x1f\n" +
 	"\vstop_notice\x18\r \x01(\tR\n" +
-	"stopNotice\";\n" +
+	"stopNotice\x12%\n" +
+	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\";\n" +
 	"\vWorkerPlace\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
@@ -10233,19 +10351,27 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04call\x18\x02 \x01(\fR\x04call\x12\x1a\n" +
 	"\bfunction\x18\x03 \x01(\tR\bfunction\x12\x1f\n" +
 	"\vwith_status\x18\x04 \x01(\bR\n" +
-	"withStatus\"p\n" +
+	"withStatus\"\x9f\x01\n" +
 	"\bAttempts\x120\n" +
 	"\battempts\x18\x01 \x03(\v2\x14.slimfaas.v1.AttemptR\battempts\x122\n" +
-	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\":\n" +
+	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\x12-\n" +
+	"\aholders\x18\x03 \x03(\v2\x13.slimfaas.v1.ClientR\aholders\"w\n" +
+	"\x06Client\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12 \n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\x12\x15\n" +
+	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
-	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xb2\x01\n" +
+	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xce\x01\n" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
 	"\x04open\x18\x03 \x01(\rR\x04open\x12 \n" +
 	"\vconnections\x18\x04 \x01(\rR\vconnections\x12#\n" +
-	"\rclosed_silent\x18\x05 \x01(\rR\fclosedSilent\"\xe3\x03\n" +
+	"\rclosed_silent\x18\x05 \x01(\rR\fclosedSilent\x12\x1a\n" +
+	"\badmitted\x18\n" +
+	" \x01(\rR\badmitted\"\xe3\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -10455,7 +10581,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -10573,29 +10699,30 @@ var file_slimfaas_proto_goTypes = []any{
 	(*Attempt)(nil),              // 113: slimfaas.v1.Attempt
 	(*AttemptsAsk)(nil),          // 114: slimfaas.v1.AttemptsAsk
 	(*Attempts)(nil),             // 115: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 116: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 117: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 118: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 119: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 120: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 121: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 122: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 123: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 124: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 125: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 126: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 127: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 128: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 129: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 130: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 131: slimfaas.v1.EventResult
-	nil,                          // 132: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 133: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 134: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 135: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 136: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 137: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 138: slimfaas.v1.ReadFileRequest
+	(*Client)(nil),               // 116: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 117: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 118: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 119: slimfaas.v1.DemandReport
+	(*StreamProblem)(nil),        // 120: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 121: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 122: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 123: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 124: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 125: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 126: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 127: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 128: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 129: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 130: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 131: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 132: slimfaas.v1.EventResult
+	nil,                          // 133: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 134: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 135: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 136: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 137: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 138: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 139: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	13,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -10612,11 +10739,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	27,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	16,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	17,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	133, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	134, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	134, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	135, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	37,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	135, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	136, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -10667,102 +10794,104 @@ var file_slimfaas_proto_depIdxs = []int32{
 	77,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
 	78,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
 	80,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	79,  // 69: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	73,  // 70: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	81,  // 71: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	92,  // 72: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	93,  // 73: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	94,  // 74: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	97,  // 75: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 76: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	96,  // 77: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	7,   // 78: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	99,  // 79: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	99,  // 80: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	98,  // 81: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 82: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	9,   // 83: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	132, // 84: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 85: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	94,  // 86: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	100, // 87: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 88: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	97,  // 89: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 90: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 91: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	109, // 92: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	107, // 93: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	108, // 94: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	108, // 95: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	117, // 96: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	116, // 97: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	116, // 98: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	111, // 99: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	110, // 100: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	113, // 101: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	74,  // 102: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	94,  // 103: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	121, // 104: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	81,  // 105: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	120, // 106: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	136, // 107: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	119, // 108: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	125, // 109: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	74,  // 110: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	137, // 111: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	129, // 112: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	131, // 113: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	11,  // 114: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	30,  // 115: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	28,  // 116: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	50,  // 117: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	52,  // 118: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	58,  // 119: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	60,  // 120: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	62,  // 121: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	54,  // 122: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	56,  // 123: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	65,  // 124: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	71,  // 125: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	72,  // 126: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	38,  // 127: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	133, // 128: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	138, // 129: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	101, // 130: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	82,  // 131: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 132: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 133: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 134: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 135: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 136: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	12,  // 137: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	31,  // 138: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	29,  // 139: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	51,  // 140: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	53,  // 141: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	59,  // 142: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	61,  // 143: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	63,  // 144: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	55,  // 145: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	57,  // 146: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	66,  // 147: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	118, // 148: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	73,  // 149: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	39,  // 150: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	135, // 151: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	39,  // 152: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	102, // 153: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	83,  // 154: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 155: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 156: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 157: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 158: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 159: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	137, // [137:160] is the sub-list for method output_type
-	114, // [114:137] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	116, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	79,  // 70: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	73,  // 71: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	81,  // 72: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	92,  // 73: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	93,  // 74: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	94,  // 75: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	97,  // 76: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	6,   // 77: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	96,  // 78: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	7,   // 79: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	99,  // 80: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	99,  // 81: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	98,  // 82: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 83: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	9,   // 84: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	133, // 85: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 86: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	94,  // 87: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	100, // 88: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 89: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	97,  // 90: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 91: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 92: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	109, // 93: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	107, // 94: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	108, // 95: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	108, // 96: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	118, // 97: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	117, // 98: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	117, // 99: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	111, // 100: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	110, // 101: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	113, // 102: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	74,  // 103: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	116, // 104: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 105: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	122, // 106: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	81,  // 107: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	121, // 108: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	137, // 109: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	120, // 110: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	126, // 111: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	74,  // 112: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	138, // 113: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	130, // 114: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	132, // 115: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	11,  // 116: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	30,  // 117: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	28,  // 118: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	50,  // 119: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	52,  // 120: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	58,  // 121: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	60,  // 122: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	62,  // 123: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	54,  // 124: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	56,  // 125: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	65,  // 126: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	71,  // 127: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	72,  // 128: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	38,  // 129: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	134, // 130: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	139, // 131: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	101, // 132: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	82,  // 133: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 134: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 135: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 136: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 137: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 138: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	12,  // 139: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	31,  // 140: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	29,  // 141: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	51,  // 142: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	53,  // 143: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	59,  // 144: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	61,  // 145: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	63,  // 146: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	55,  // 147: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	57,  // 148: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	66,  // 149: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	119, // 150: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	73,  // 151: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	39,  // 152: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	136, // 153: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	39,  // 154: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	102, // 155: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	83,  // 156: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 157: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 158: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 159: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 160: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 161: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	139, // [139:162] is the sub-list for method output_type
+	116, // [116:139] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10811,15 +10940,15 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[114].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[115].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[116].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   123,
+			NumMessages:   124,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
