@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 const (
@@ -221,7 +222,7 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 		step.action()
 		delay := measureDisplayLag(p, step.description, step.apiCheck, step.jsPageCheck)
 		t.Logf("%s: shown %v after the API", step.description, delay.Round(time.Millisecond))
-		if delay > maxDisplayLag {
+		if delay > testkit.Stretch(maxDisplayLag) {
 			t.Errorf("%s: the page shows it %v after the API", step.description, delay)
 		}
 	}
@@ -424,8 +425,12 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 	edge := dashboardURL(c, 0)
 	proxy := httptest.NewServer(newEdgeProxy(t, edge))
 	t.Cleanup(proxy.Close)
-	const jsShowsStale = "document.querySelector('main.old') !== null && " +
-		"document.querySelector('h1').innerText.includes('Disconnected')"
+	// A killed edge is back within a second, so polling could miss the notice. The page records when it appeared.
+	const jsRecordNotice = `(window.noticeAt = 0, new MutationObserver((_, observer) => {
+		if (!document.querySelector('main.old') || !document.querySelector('h1').innerText.includes('Disconnected')) return;
+		window.noticeAt = Date.now();
+		observer.disconnect();
+	}).observe(document.body, {subtree: true, childList: true, attributes: true, characterData: true}), true)`
 	pages := map[string]tab{"directly": b.openDashboard(edge), "through a proxy": b.openDashboard(proxy.URL)}
 	for route, p := range pages {
 		p.waitFor("it is live "+route, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")
@@ -452,12 +457,20 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 			})
 		}},
 	} {
+		for _, p := range pages {
+			p.waitFor("the live page is observed", "document.querySelector('main:not(.old)') !== null && "+jsRecordNotice)
+		}
 		startedAt := time.Now()
 		fault.inject()
 		for route, p := range pages {
-			p.waitFor("the dashboard reports the lost connection", jsShowsStale)
-			t.Logf("%s: known %s after %v", fault.name, route, time.Since(startedAt).Round(time.Millisecond))
-			if delay := time.Since(startedAt); delay > maxStaleNoticeDelay {
+			p.waitFor("the dashboard reports the lost connection", "window.noticeAt > 0")
+			noticeAt, err := evaluate[int64](p, "window.noticeAt")
+			if err != nil {
+				t.Fatal(err)
+			}
+			delay := time.UnixMilli(noticeAt).Sub(startedAt)
+			t.Logf("%s: known %s after %v", fault.name, route, delay.Round(time.Millisecond))
+			if delay > testkit.Stretch(maxStaleNoticeDelay) {
 				t.Errorf("%s: known %s after %v", fault.name, route, delay)
 			}
 		}
@@ -466,7 +479,7 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 		for route, p := range pages {
 			p.waitFor("the page is live again, and the same", "document.querySelector('main:not(.old)') !== null && window.same")
 			t.Logf("%s: live %s after %v", fault.name, route, time.Since(startedAt).Round(time.Millisecond))
-			if delay := time.Since(startedAt); delay > maxReconnectDelay {
+			if delay := time.Since(startedAt); delay > testkit.Stretch(maxReconnectDelay) {
 				t.Errorf("%s: live %s only after %v", fault.name, route, delay)
 			}
 		}

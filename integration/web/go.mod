@@ -13,6 +13,7 @@ require (
 	github.com/chromedp/cdproto v0.160.12
 	github.com/chromedp/chromedp v0.24.2
 	github.com/slimfaas/slimfaas/integration v0.0.0-00010101000000-000000000000
+	github.com/slimfaas/slimfaas/shared v0.0.0
 )
 
 require (
@@ -20,7 +21,6 @@ require (
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
-	github.com/slimfaas/slimfaas/shared v0.0.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
