@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"net/http"
 	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,8 @@ type affinity struct {
 	headerName   string // the header that carries the session ID, in mode "header"
 	cookieName   string // in mode "cookie"
 	replicaToken string // as sent by the caller; may be empty
+	// opensConnection is true if the request asks for a standing connection, which a draining replica never gets.
+	opensConnection bool
 }
 
 // parseAffinity reads the caller's token, and returns nil if any replica will do. It strips
@@ -59,6 +62,7 @@ func parseAffinity(r *http.Request, info *httpapi.RequestInfo) *affinity {
 	}
 	kind, header, _ := strings.Cut(spec.SessionAffinity, ":")
 	a := &affinity{boundReplica: boundReplica, mode: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
+	a.opensConnection = opensConnection(r)
 	switch kind {
 	case "cookie":
 		a.cookieName = affinityCookieName(r, info)
@@ -75,6 +79,17 @@ func parseAffinity(r *http.Request, info *httpapi.RequestInfo) *affinity {
 	return a
 }
 
+// opensConnection reports whether a request asks for an upgraded connection or an event stream. A POST that accepts an
+// event stream does not, because MCP clients send every call that way.
+func opensConnection(r *http.Request) bool {
+	if r.Header["Upgrade"] != nil || r.Header.Get("Mcp-Method") == "subscriptions/listen" {
+		return true
+	}
+	return r.Method == http.MethodGet && slices.ContainsFunc(r.Header["Accept"], func(value string) bool {
+		return strings.Contains(strings.ToLower(value), "text/event-stream")
+	})
+}
+
 // affinityCookieName returns the name of the affinity cookie. Functions that are told apart by a path under one host
 // name, or by a port, share the browser's cookies for /, so each of them needs a name of its own.
 func affinityCookieName(r *http.Request, info *httpapi.RequestInfo) string {
@@ -84,7 +99,7 @@ func affinityCookieName(r *http.Request, info *httpapi.RequestInfo) string {
 	return affinityCookie
 }
 
-// pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
+// pickReplica returns the replica that the caller is bound to, or nil if that replica does not take the call now.
 func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
 	if r := usableReplicaByKey(info.Function, a.boundReplica); r != nil {
 		return r
@@ -92,7 +107,7 @@ func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
 	var bestReplica *replica.Replica
 	var bestRank string
 	for _, r := range info.Function.Replicas() {
-		if !r.Usable() {
+		if !r.Usable() && (a.opensConnection || !r.KeepsSessions()) {
 			continue
 		}
 		token := replicaToken(info.Function, r)
@@ -153,7 +168,7 @@ func (a *affinity) leaseReplica(
 		if target == nil || len(info.Function.PendingDependencies()) > 0 {
 			return nil, false // the call falls back to waiting for any replica
 		}
-		if lease, ok := info.Function.TryLeaseNamedReplica(target.Name, load.Sync); ok {
+		if lease, ok := info.Function.TryLeaseForSession(target); ok {
 			return lease, true
 		}
 		if time.Since(startedAt) >= timeout {

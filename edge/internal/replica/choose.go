@@ -35,7 +35,17 @@ type Lease struct {
 	slots             heldSlots
 	holdsDialPermit   bool // counted by the replica's dialLimiter
 	usesSecondaryPort bool // see UsePort
+	isAdmitted        bool // counted in the replica's admittedCalls
 }
+
+// leaseMode says how a call has come to its replica.
+type leaseMode uint8
+
+const (
+	leaseBalanced leaseMode = iota // chosen by load
+	leaseNamed                     // chosen by the caller
+	leaseDraining                  // it has the caller's session, and KeepsSessions
+)
 
 // TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
 // It returns false if no replica is available now, a sync concurrency limit is reached, or the function is
@@ -54,8 +64,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 		if r == nil {
 			return nil, false
 		}
-		// true protects a replica that is warming up or due for a trial call.
-		if lease, ok := f.leaseIfWithinLimits(r, kind, true); ok {
+		if lease, ok := f.leaseIfWithinLimits(r, kind, leaseBalanced); ok {
 			return lease, true
 		}
 	}
@@ -67,17 +76,17 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bool) {
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.Usable() {
-			return f.leaseIfWithinLimits(r, kind, false)
+			return f.leaseIfWithinLimits(r, kind, leaseNamed)
 		}
 	}
 	return nil, false
 }
 
-// leaseIfWithinLimits leases r if its limits allow. With protectReplica, it also refuses a call that exceeds
+// leaseIfWithinLimits leases r if its limits allow. With leaseBalanced, it also refuses a call that exceeds
 // r's warm-up limit, or that loses the race to be the trial call after a suspicion of r has expired. It
 // counts the call before checking that r is still usable, so that a draining replica gets no call after it
 // was reported with zero open calls.
-func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, protectReplica bool) (*Lease, bool) {
+func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
 	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
@@ -91,8 +100,12 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, protectReplic
 		}
 	}
 	call, openCalls := f.load.BeginCall(&r.state.load, kind)
-	if !r.state.isUsable() ||
-		(protectReplica && (f.exceedsWarmupLimit(r.state, openCalls) || !r.state.admitUnlessTrialTaken())) {
+	takesCall := r.state.isUsable()
+	if mode == leaseDraining {
+		takesCall = r.KeepsSessions()
+	}
+	if !takesCall ||
+		(mode == leaseBalanced && (f.exceedsWarmupLimit(r.state, openCalls) || !r.state.admitUnlessTrialTaken())) {
 		call.End()
 		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
@@ -328,7 +341,7 @@ func (l *Lease) MarkActive() { l.countedCall.MarkActive() }
 
 // End releases the lease. Only the first call changes the load counts.
 func (l *Lease) End() {
-	l.countedCall.End()
+	l.endCall()
 	slots := l.slots
 	l.slots = heldSlots{}
 	l.Function.releaseSlots(l.state, slots)

@@ -102,14 +102,15 @@ func (f *Function) UsableReplicas() []*Replica {
 
 // DrainingReplicas returns, for each draining replica, the record's version and the number of open calls.
 // Because the snapshot is read before the counter, a zero is final: a call that is counted later finds the
-// replica unusable and backs out.
+// replica unusable and backs out. The exception is a replica that KeepsSessions, which the scaler does not stop.
 func (f *Function) DrainingReplicas() []*wire.DrainReport {
 	snapshot := f.snapshot.Load()
 	var reports []*wire.DrainReport
 	for _, r := range snapshot.replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_DRAINING {
+			open, admitted := r.state.countCalls()
 			reports = append(reports, &wire.DrainReport{
-				Replica: r.Name, Version: snapshot.record.GetVersion(), Open: uint32(max(0, r.state.load.OpenCalls())),
+				Replica: r.Name, Version: snapshot.record.GetVersion(), Open: open, Admitted: admitted,
 				Connections: uint32(r.state.connections.count()),
 			})
 		}

@@ -32,6 +32,7 @@ const (
 	routingDisabled   int32 = iota
 	routingAfterProbe       // only after this edge's own probe has succeeded
 	routingEnabled
+	routingSessionsOnly // see Replica.KeepsSessions
 )
 
 // replicaState is the mutable state of one incarnation of a replica. Each update of the function table
@@ -41,6 +42,7 @@ type replicaState struct {
 	slots                slotPool // enforces the per-replica limit on sync calls (NumberParallelRequestPerPodSync)
 	dialLimiter          dialLimiter
 	connections          connectionSet
+	admitted             admittedCalls
 	routingMode          atomic.Int32
 	passedStartupProbe   atomic.Bool
 	passedReadinessProbe atomic.Bool  // as run by this edge
@@ -83,6 +85,10 @@ func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdSta
 	case wire.ReplicaState_REPLICA_STATE_STARTING:
 		if !r.GetWasReady() && !s.wasReady.Load() {
 			routingMode = routingAfterProbe
+		}
+	case wire.ReplicaState_REPLICA_STATE_DRAINING:
+		if r.GetKeepsSessions() {
+			routingMode = routingSessionsOnly
 		}
 	}
 	s.load.SetDraining(r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING)

@@ -204,7 +204,8 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 	defer f.mu.Unlock()
 	acceptsCallsByKey := map[string]bool{}
 	for _, r := range f.snapshot.Load().replicas {
-		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY {
+		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY ||
+			r.KeepsSessions() {
 			acceptsCallsByKey[r.IncarnationKey()] = true
 		}
 	}

@@ -212,7 +212,7 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	f := fx.function()
 	pickedReplica := f.pickReplica(nil)
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if _, ok := f.leaseIfWithinLimits(pickedReplica, load.Sync, true); ok {
+	if _, ok := f.leaseIfWithinLimits(pickedReplica, load.Sync, leaseBalanced); ok {
 		t.Error("the call has begun")
 	}
 	if open := f.DrainingReplicas()[0].GetOpen(); open != 0 {
