@@ -105,6 +105,14 @@ type explanation struct {
 	NotReadyReasons []string `json:"NotReady"`
 	Problems        []string `json:"Problems"`
 	Warnings        []string `json:"Warnings"`
+
+	// DrainTimeoutSeconds is the --timeout of the restart or pause in progress, or nil.
+	DrainTimeoutSeconds *float64 `json:"DrainTimeoutSeconds"`
+	// Cuts lists the latest work that was ended in order to stop a replica, oldest first.
+	Cuts []struct {
+		AgoMs  int64  `json:"AgoMs"`
+		Detail string `json:"Detail"`
+	} `json:"Cuts"`
 }
 
 // sleepsInMs returns the time until an idle function scales to zero. The result is not positive if that is

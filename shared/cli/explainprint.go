@@ -186,6 +186,9 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	}
 	result.addScalingRows(&rows)
 	rows.add("Waiting for", strings.Join(result.WaitingFor, ", "))
+	for _, cut := range slices.Backward(result.Cuts) {
+		rows.add("Cut", formatDuration(time.Duration(cut.AgoMs)*time.Millisecond)+" ago: "+cut.Detail)
+	}
 	rows.add("Port", result.PortExplanation)
 	return rows
 }

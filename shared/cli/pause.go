@@ -6,20 +6,22 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// defaultPauseWait is how long the pause command waits for the replicas to stop. It is longer than the
-// default time that running calls get to finish, plus the time that a replica takes to shut down.
-const defaultPauseWait = 6 * time.Minute
+const (
+	// defaultPauseWait is how long the pause command waits for the replicas to stop. It is the default time that
+	// running calls get to finish, plus shutdownAllowance.
+	defaultPauseWait = 6 * time.Minute
+	// shutdownAllowance is how long a replica is expected to take to shut down, at most.
+	shutdownAllowance = time.Minute
+)
 
 // IsPaused reports whether an edge refused a request because the function, or one that it depends on, is paused.
 func IsPaused(err error) bool {
@@ -31,7 +33,7 @@ func (cs commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "pause FUNCTION",
 		Short:   "Keep a function at zero replicas for maintenance",
-		Example: "  slimfaas pause api",
+		Example: "  slimfaas pause api\n  slimfaas pause api --force",
 		Long: `Keep a function at zero replicas for maintenance, until it is resumed.
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
@@ -41,18 +43,27 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait,
 		"how long to wait for the replicas to stop; 0 returns at once")
+	flags := addDrainFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 {
 			return program.UsageErrorf("--wait must not be negative")
 		}
+		query, err := flags.query(c)
+		if err != nil {
+			return err
+		}
+		if !c.Flags().Changed("wait") {
+			*wait = max(*wait, flags.timeout+shutdownAllowance)
+		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
-			err := e.sendPauseRequest(ctx, http.MethodPut, name)
+			progress := newDrainProgress(c, query)
+			err := e.sendPauseRequest(ctx, http.MethodPut, name, query)
 			if err != nil {
 				return err
 			}
 			if *wait > 0 {
-				err = e.waitUntilReplicasStopped(ctx, c, name, *wait)
+				err = e.waitUntilReplicasStopped(ctx, progress, name, *wait)
 			}
 			if err == nil {
 				fmt.Fprintf(c.OutOrStdout(), "%s is paused; run `%s resume %[1]s` to resume it\n", name, c.Root().Name())
@@ -72,7 +83,7 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0])
+				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0], "")
 				if err == nil {
 					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; the next call wakes it")
 				}
@@ -83,8 +94,8 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 }
 
 // sendPauseRequest pauses the function if method is PUT, and resumes it if method is DELETE.
-func (e *Edge) sendPauseRequest(ctx context.Context, method, name string) error {
-	err := e.DoJSON(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
+func (e *Edge) sendPauseRequest(ctx context.Context, method, name, query string) error {
+	err := e.DoJSON(ctx, method, "/pause/"+url.PathEscape(name)+query, nil, nil)
 	switch {
 	case !isNotFound(err):
 		return err
@@ -96,11 +107,10 @@ func (e *Edge) sendPauseRequest(ctx context.Context, method, name string) error 
 
 // waitUntilReplicasStopped waits until a paused function has no replica left, not even a terminating one.
 func (e *Edge) waitUntilReplicasStopped(
-	ctx context.Context, c *cobra.Command, name string, timeout time.Duration,
+	ctx context.Context, progress *drainProgress, name string, timeout time.Duration,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	lastReported := ""
 	for {
 		var state explanation
 		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
@@ -108,13 +118,10 @@ func (e *Edge) waitUntilReplicasStopped(
 		case err != nil: // keep polling: the scaler (which serves the explanation) may be failing over
 		case state.Pause == nil:
 			return fmt.Errorf("%s was resumed before its replicas had stopped", name)
-		case state.Pause.ReplicasStopped:
-			return nil
 		default:
-			// WaitingFor lists calls that are still running in entries such as "1 open on fib-0 at edge-0".
-			if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
-				fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+printable.Escape(text))
-				lastReported = text
+			progress.print(&state)
+			if state.Pause.ReplicasStopped {
+				return nil
 			}
 		}
 		if !notify.Sleep(ctx, explainPollInterval) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,19 +23,25 @@ func (cs commandSet) restartCommand() *cobra.Command {
 
 Replicas are replaced a quarter at a time while the others keep serving. With a single replica, new calls wait for
 its replacement. The command returns when no old replica receives calls any more.`,
-		Example:           "  slimfaas restart api",
+		Example:           "  slimfaas restart api\n  slimfaas restart api --timeout 30s",
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
+	flags := addDrainFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		query, err := flags.query(c)
+		if err != nil {
+			return err
+		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
+			progress := newDrainProgress(c, query)
 			// state holds the response of /restart, and later those of /explain, which have the same form.
 			var state struct {
 				explanation
 				Restarting bool `json:"Restarting"`
 			}
-			err := e.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &state)
+			err := e.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(name)+query, nil, &state)
 			switch {
 			case isNotFound(err):
 				return e.diagnoseFunctionNotFound(ctx, name)
@@ -46,22 +51,18 @@ its replacement. The command returns when no old replica receives calls any more
 				fmt.Fprintln(c.OutOrStdout(), name+" is asleep; the next call starts a new replica")
 				return nil
 			}
-			lastReported := ""
 			for state.Restarting {
-				// WaitingFor lists calls that are still running in entries such as "1 open on fib-0 at
-				// edge-0".
-				if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
-					fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+text)
-					lastReported = text
-				}
+				progress.print(&state.explanation)
 				if !notify.Sleep(ctx, restartPollInterval) {
 					return fmt.Errorf("the restart of %s continues in the background: %w", name, ctx.Err())
 				}
-				state.Restarting, state.WaitingFor = false, nil
+				state.Restarting = false
+				state.explanation = explanation{}
 				if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
 					return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
 				}
 			}
+			progress.print(&state.explanation)
 			fmt.Fprintln(c.OutOrStdout(), name+" is restarted")
 			return nil
 		})

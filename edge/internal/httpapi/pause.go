@@ -97,11 +97,17 @@ func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// checkPausable asks the leading scaler whether it would honor a pause. If not, it writes the error response
-// and returns false. A scaler that is too old to support pausing leaves the Scaler field of its response
-// empty.
+// checkPausable asks the leading scaler whether it would honor a pause, and gives it the pause's timeout. If not, it
+// writes the error response and returns false. A scaler that is too old to support pausing leaves the Scaler field
+// of its response empty.
 func (o OperatorRoutes) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
-	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
+	drainTimeoutMs, ok := parseDrainTimeout(w, r)
+	if !ok {
+		return false
+	}
+	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{
+		Function: f.Name(), CheckPause: true, DrainTimeoutMs: drainTimeoutMs,
+	})
 	refusalReason := response.GetProblem()
 	switch {
 	case err != nil:

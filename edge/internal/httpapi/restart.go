@@ -16,13 +16,19 @@ func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 	if !ok {
 		return
 	}
+	drainTimeoutMs, ok := parseDrainTimeout(w, r)
+	if !ok {
+		return
+	}
 	if f.Paused() {
 		refusePaused(w, f)
 		return
 	}
 	// ExplainRequest is the scaler's general request about a function; Restart makes it start a restart
 	// first.
-	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), Restart: true})
+	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{
+		Function: f.Name(), Restart: true, DrainTimeoutMs: drainTimeoutMs,
+	})
 	switch {
 	case err != nil:
 		o.Log.Warn("restart request to the scaler failed", "fn", f.Name(), "err", err)

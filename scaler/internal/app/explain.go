@@ -91,6 +91,11 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	case isJob:
 		result, response.Found = a.jobs.Explain(name, a.Name)
 	default:
+		if pending.request.GetRestart() || pending.request.GetCheckPause() {
+			if a.controller.SetOperatorTimeout(ctx, name, requestedDrainTimeout(pending.request)) != nil {
+				return // another scaler leads and will respond
+			}
+		}
 		if pending.request.GetRestart() {
 			response.Problem, err = a.controller.Restart(ctx, name)
 			response.Restarted = err == nil && response.GetProblem() == ""
@@ -119,4 +124,12 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	if err := a.bus.Respond(pending.replySubject, response); err != nil {
 		a.Log.Debug("explanation not sent", "fn", pending.request.GetFunction(), "err", err)
 	}
+}
+
+// requestedDrainTimeout returns the timeout that an operator has given for a restart or pause, or nil.
+func requestedDrainTimeout(request *wire.ExplainRequest) *time.Duration {
+	if request.DrainTimeoutMs == nil {
+		return nil
+	}
+	return new(time.Duration(request.GetDrainTimeoutMs()) * time.Millisecond)
 }

@@ -45,7 +45,16 @@ func (n *Neighbours) Validate() error {
 
 // Sleep holds the timeouts that apply when a function scales down.
 type Sleep struct {
-	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"Maximum time that a function going to sleep waits for all edges to stop routing to it. A new call cancels the sleep. 0 means no limit."`
-	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"Maximum time that a replica removed by an operator gets to finish its in-flight calls. When the autoscaler removes a replica, it limits only WebSockets and other upgraded connections. 0 means no limit."`
+	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"Maximum time that WebSockets, event streams, TCP connections and unresponsive edges may delay a sleep, a switch in an exclusive group, or a restart of all replicas at once. If it is set explicitly, it also limits the requests in those drains. 0 means no limit."`
+	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"Maximum time that a replica gets to finish its requests before it is stopped. For a pause, a rolling restart or a scale-in by an operator, it also limits open connections. When the autoscaler removes a replica, it limits only WebSockets and other upgraded connections. 0 means no limit."`
 	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long scale-down is suspended for all functions after an edge disappears, because it may still have calls in flight. The wait ends early if the orchestrator confirms that the edge has stopped. 0 disables the wait."`
+
+	idleDrainIsExplicit bool
+}
+
+// RecordGiven implements settings.Recorder.
+func (s *Sleep) RecordGiven(name string) {
+	if name == "IDLE_DRAIN_TIMEOUT" {
+		s.idleDrainIsExplicit = true
+	}
 }

@@ -115,11 +115,11 @@ type Options struct {
 	// ReadTable reads the function table from a queue node.
 	ReadTable func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log       *slog.Logger
-	// IdleDrainTimeout and ManualDrainTimeout are how long a drain waits for edges and open calls before the
-	// replicas are stopped regardless. The first is for a function that goes to sleep, where open calls
-	// cancel the drain anyway. The second is for a scale-down that an operator asked for.
-	IdleDrainTimeout   time.Duration
-	ManualDrainTimeout time.Duration
+	// IdleDrainTimeout and ManualDrainTimeout limit how long a drain waits for edges and open calls. drain.LimitsFor
+	// says which applies.
+	IdleDrainTimeout           time.Duration
+	IdleDrainTimeoutIsExplicit bool
+	ManualDrainTimeout         time.Duration
 	// VanishedEdgeGracePeriod is how long nothing scales down after an edge's session expired without a clean
 	// shutdown, because that edge may still have calls in progress.
 	VanishedEdgeGracePeriod time.Duration

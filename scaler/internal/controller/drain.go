@@ -41,17 +41,18 @@ func (t *leaderTerm) advanceDrain(
 	if st.scalingHistory != nil {
 		meanCallDuration = st.scalingHistory.MeanCallDuration()
 	}
-	timeouts := drain.Timeouts{Idle: t.IdleDrainTimeout, Manual: t.ManualDrainTimeout}
+	reason := st.drainReason()
 	previousDrain := st.drain
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
 		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.DesiredReplicas,
 		Replicas:       t.drainCandidates(now, f, st, currentScale),
 		StopsByOrdinal: f.Kind == "StatefulSet", StopsUnreadyFirst: f.StopsUnreadyFirst,
-		NeedsIdleCheck: st.awaitsIdleChecks(), AwaitsCallbacks: st.turn.AwaitsCallbacks,
+		NeedsIdleCheck: st.awaitsIdleChecks(), AwaitsCallbacks: st.awaitsCallbacks(reason),
 		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
-		Limits: drain.LimitsFor(st.drainReason(), timeouts), MeanCallDuration: meanCallDuration,
-		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
+		Limits: t.drainLimits(reason, st.operatorTimeout), LimitsStartAt: st.limitsStartAt(reason),
+		MeanCallDuration: meanCallDuration,
+		LiveEdges:        t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
 		t.counters.cancelledDrains.Add(1)
@@ -61,7 +62,7 @@ func (t *leaderTerm) advanceDrain(
 		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims,
 			"reason", st.decision.Reason)
 	}
-	t.logClosures(f, st, previousDrain)
+	t.reportCuts(now, f, st, reason)
 	if action == drain.Stop && now.Before(st.retryAt) {
 		return drain.Wait
 	}
@@ -97,17 +98,22 @@ func (st *functionState) drainReason() drain.Reason {
 	}
 }
 
-// logClosures logs the victims whose connections the edges are told to close in this pass.
-func (t *leaderTerm) logClosures(f *workload.Function, st *functionState, previous *drain.Drain) {
-	if st.drain == nil || previous == nil {
-		return
+// drainLimits returns how long work may delay a stop. operator may be nil.
+func (t *leaderTerm) drainLimits(reason drain.Reason, operator *operatorTimeout) drain.Limits {
+	timeouts := drain.Timeouts{
+		Idle: t.IdleDrainTimeout, IdleIsExplicit: t.IdleDrainTimeoutIsExplicit, Manual: t.ManualDrainTimeout,
 	}
-	for victim, closure := range st.drain.Closures {
-		if closure > previous.Closures[victim] {
-			t.Log.Info("drain timed out; closing connections", "fn", f.Name, "replica", victim.Name,
-				"reason", st.decision.Reason)
-		}
+	if operator != nil {
+		timeouts.Operator = &operator.timeout
 	}
+	return drain.LimitsFor(reason, timeouts)
+}
+
+// awaitsCallbacks reports whether the drain must wait for async calls that await their callback. The queue counts them
+// for the whole function, so a drain can do that only if no replica takes new calls.
+func (st *functionState) awaitsCallbacks(reason drain.Reason) bool {
+	stopsAll := reason == drain.Restart || reason == drain.Pause
+	return st.turn.AwaitsCallbacks || (stopsAll && st.decisionInput.AsyncCalls.AwaitingCallback > 0)
 }
 
 // drainDeadline returns when the function's drain next stops waiting for something. It returns the zero time if
@@ -164,6 +170,7 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 		return drain.Report{
 			Version:   drain.Version{Epoch: report.GetVersion().GetEpoch(), Seq: report.GetVersion().GetSeq()},
 			OpenCalls: int(report.GetOpen()), Connections: int(report.GetConnections()), HasReported: report != nil,
+			ClosedSilent: int(report.GetClosedSilent()),
 		}
 	}
 }

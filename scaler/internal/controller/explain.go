@@ -42,6 +42,10 @@ type Explanation struct {
 	AsyncLimitNote string `json:"AsyncCalls,omitempty"`
 	// WaitingFor lists the dependencies, or the drain condition, that the function is waiting for.
 	WaitingFor []string `json:"Awaited"`
+	// DrainTimeoutSeconds is the timeout that an operator has given for the restart or pause in progress.
+	DrainTimeoutSeconds *float64 `json:"DrainTimeoutSeconds,omitempty"`
+	// Cuts lists the latest work that was ended in order to stop a replica, oldest first.
+	Cuts []Cut `json:"Cuts,omitempty"`
 	// Port is the port on which replicas are called, and why. It is empty if there is no replica or only one
 	// candidate.
 	Port string `json:"Port"`
@@ -170,6 +174,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	if st.waitingFor != "" {
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
 	}
+	st.explainOperatorWait(e)
+	e.Cuts = st.cuts.explain(now)
 	if !input.AsyncCalls.NextAttemptAt.IsZero() {
 		e.Inputs.NextAttemptInMs = millisPtr(max(input.AsyncCalls.NextAttemptAt.Sub(now), 0))
 	}

@@ -263,7 +263,8 @@ type fakeEdge struct {
 	sequence     uint64
 	epoch        uint64
 	records      map[string]*wire.FunctionRecord
-	openCalls    map[string]map[string]int // by function and replica
+	openCalls    map[string]map[string]int  // by function and replica
+	connections  map[string]fakeConnections // by function; they are open on its replica 0
 	waitingCalls map[string]int
 	lastActiveAt map[string]time.Time
 }
@@ -325,6 +326,17 @@ func (e *fakeEdge) addCalls(function, replica string, n int) {
 	e.sendReport(false)
 }
 
+// fakeConnections counts standing connections, and the silent ones among them.
+type fakeConnections struct{ standing, silent uint32 }
+
+// setConnections replaces the edge's standing connections with the given ones, to replica 0 of a function.
+func (e *fakeEdge) setConnections(function string, standing, silent uint32) {
+	e.mu.Lock()
+	e.connections = map[string]fakeConnections{function: {standing, silent}}
+	e.mu.Unlock()
+	e.sendReport(false)
+}
+
 // addWaitingCalls adds n calls that wait for a replica, or removes them if n is negative.
 func (e *fakeEdge) addWaitingCalls(function string, n int) {
 	e.mu.Lock()
@@ -351,14 +363,20 @@ func (e *fakeEdge) sendReport(full bool) {
 		for _, open := range e.openCalls[name] {
 			load.InFlight += uint32(open)
 		}
+		load.Standing = e.connections[name].standing
+		load.Silent = e.connections[name].silent
+		load.InFlight += load.Standing
 		if at, ok := e.lastActiveAt[name]; ok {
 			load.ActiveBefore, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
 		}
 		for _, replica := range record.GetReplicas() {
 			if replica.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING {
-				load.Draining = append(load.Draining, &wire.DrainReport{
-					Replica: replica.GetName(), Version: record.GetVersion(), Open: uint32(e.openCalls[name][replica.GetName()]),
-				})
+				drained := &wire.DrainReport{Replica: replica.GetName(), Version: record.GetVersion()}
+				if replica.GetName() == name+"-0" {
+					drained.Connections = load.Standing
+				}
+				drained.Open = uint32(e.openCalls[name][replica.GetName()]) + drained.Connections
+				load.Draining = append(load.Draining, drained)
 			} else if open := e.openCalls[name][replica.GetName()]; open > 0 {
 				load.Busy = append(load.Busy, &wire.BusyReplica{Replica: replica.GetName(), Open: uint32(open)})
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
@@ -40,9 +41,10 @@ func (t *leaderTerm) planTurns(
 			StartUnconfirmed: now.Before(st.startUnconfirmedUntil),
 		})
 	}
+	drainLimits := t.drainLimits(drain.GroupSwitch, nil)
 	limits := decide.GroupLimits{
 		NoStart: !workloads.WatchConnected || !workloads.PausesKnown(), NoStop: scaleDownBlocker != "",
-		DrainTimeout: t.IdleDrainTimeout,
+		DrainTimeout: drainLimits.Requests.Timeout, ConnectionTimeout: drainLimits.Connections.Timeout,
 	}
 	if t.followsLeader { // the previous leader's last start may not be visible yet
 		limits.NoStartBefore = t.startedAt.Add(decide.GroupSettleTime)

@@ -66,12 +66,12 @@ func TestIdleHolderYieldsAfterItsMinimumStay(t *testing.T) {
 func TestBusyHolderDrainsAfterMaximumWait(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		fx.call("a")
-		fx.edges[1].addCalls("a", "a-0", 1) // a stream that never ends
+		fx.edges[1].addCalls("a", "a-0", 1) // a request that never ends
 		fx.edges[0].addWaitingCalls("b", 1)
 		fx.assertNever("a drains", 19*time.Second, func() bool { return !fx.isReady("a")() })
 		fx.waitUntil("a drains", 2*time.Second, func() bool { return fx.recordSummary("a") == "0 DRAINING" })
 		fx.edges[1].addWaitingCalls("a", 1) // must not cancel the drain
-		fx.assertNever("b starts", 29*time.Second, fx.isRequested("b"))
+		fx.assertNever("b starts", 299*time.Second, fx.isRequested("b"))
 		fx.waitUntil("b starts", 2*time.Second, fx.isRequested("b"))
 	})
 }
@@ -121,7 +121,7 @@ func TestHolderWithWorkOfItsOwnServesAgainAfterADrain(t *testing.T) {
 	runWithBusyHolder(t, func(fx *fixture, _ *scriptedChecker) {
 		isDraining := func() bool { return fx.recordSummary("a") == "0 DRAINING" }
 		fx.waitUntil("a drains", 21*time.Second, isDraining)
-		fx.waitUntil("a serves after the drain timeout", 31*time.Second, fx.isReady("a"))
+		fx.waitUntil("a serves after the drain timeout", 301*time.Second, fx.isReady("a"))
 		fx.expectRecordStays("a", "1 READY", 19*time.Second)
 		fx.waitUntil("a drains again", 2*time.Second, isDraining)
 		fx.edges[0].addCalls("a", "a-0", -1)

@@ -53,7 +53,7 @@ func TestHolderServesUntilCallsOfDependentHaveEnded(t *testing.T) {
 		fx.edges[0].addCalls("ui", "ui-0", 1)
 		fx.edges[0].addWaitingCalls("b", 1)
 		fx.waitUntil("new calls to ui wait", 21*time.Second, fx.holdsCalls("ui"))
-		fx.expectRecordStays("a", "1 READY", 29*time.Second)
+		fx.expectRecordStays("a", "1 READY", 299*time.Second)
 		fx.waitUntil("b is ready after the drain timeout", 2*time.Second, fx.isReady("b"))
 	})
 }

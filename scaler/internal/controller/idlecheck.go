@@ -125,10 +125,17 @@ func (st *functionState) idlePassedAt(now time.Time, id drain.Victim) time.Time 
 }
 
 // isBusyAfterDrain reports whether a victim is kept by a check that began after the drain had stopped waiting for
-// its calls.
+// its calls. Silent connections cannot be what keeps it busy.
 func (st *functionState) isBusyAfterDrain(now time.Time) bool {
-	return st.drain != nil && slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
+	if st.drain == nil {
+		return false
+	}
+	hasOnlySilentConnections := st.decisionInput.OpenCalls.InFlight <= st.decisionInput.OpenCalls.Silent
+	return slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
 		drainedAt, isDrained := st.drain.IdleSince[c.id]
+		if !isDrained && hasOnlySilentConnections {
+			drainedAt, isDrained = st.drain.RequestsEndedAt[c.id]
+		}
 		return isDrained && !c.CheckedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
 	})
 }
@@ -144,7 +151,7 @@ func (t *leaderTerm) startIdleChecks(
 	check, interval := st.idleChecks.check, decide.IdleCheckInterval(now, f.Spec)
 	for _, c := range st.idleChecks.replicas {
 		dueAt := c.endedAt.Add(interval)
-		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || st.drain != nil && c.CheckedAt.Before(st.drain.IdleSince[c.id]) {
+		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || (st.drain != nil && c.CheckedAt.Before(st.drain.CheckDueAt(c.id))) {
 			dueAt = now
 		}
 		nextAt = earliestAfter(nextAt, dueAt, now)

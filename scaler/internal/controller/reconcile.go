@@ -29,6 +29,8 @@ type functionState struct {
 	// stoppingReplicas are replicas that were asked to stop and may still exist. They must not be called.
 	stoppingReplicas []drain.Victim
 	stoppingSince    time.Time
+	operatorTimeout  *operatorTimeout // of the latest restart or pause, or nil
+	cuts             cutHistory
 
 	scaleRequestInFlight bool
 	scaleOutcomeUnknown  bool // the last scale request may or may not have taken effect
@@ -95,8 +97,9 @@ func (t *leaderTerm) reconcile(
 			st.forcedToSleepAt = now
 		}
 		st.applyIdleCheck(evaluator)
-		st.applyRestart(now, fn)
+		st.applyRestart(now, fn, t.drainLimits(drain.RollingRestart, st.operatorTimeout).Requests.Timeout)
 		t.logIdleHold(fn, st)
+		t.reportWatchCuts(now, fn, st)
 		nextPassAt = earliestAfter(nextPassAt, st.decision.ReevaluateAt, now)
 		action := t.advanceDrain(now, fn, st, scaleDownBlocker)
 		if scaleDownBlocker != "" && st.waitingFor == scaleDownBlocker {
@@ -185,6 +188,7 @@ func (t *leaderTerm) decisionInputs(
 			OpenCalls: decide.OpenCalls{
 				InFlight: load.InFlight, Streams: load.Streams, WaitingForReplica: load.WaitingForReplica,
 				AsyncAndEventCalls: load.AsyncAndEventCalls, Connections: load.Connections,
+				Standing: load.Standing, Silent: load.Silent,
 			},
 			AsyncCalls:        decide.AsyncCalls(calls),
 			LastWakeRequestAt: lastWakeAt[name],
@@ -195,6 +199,7 @@ func (t *leaderTerm) decisionInputs(
 		// container.
 		pausedSince, paused := workloads.PausedSince(fn)
 		input.Paused = paused
+		input.PauseDeadline = st.updatePauseDeadline(paused && input.RequestedReplicas == 0)
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
 		input.KeepAwakeStage = keepAwakeStage
 		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck

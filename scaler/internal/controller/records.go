@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ type recordInputs struct {
 	requestedReplicas int
 	draining          []drain.Victim
 	closures          map[drain.Victim]drain.Closure
+	stopNotices       map[drain.Victim]string
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
 	unavailableReasons     []string
@@ -68,7 +70,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
 		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
-		groupHolder: st.turn.Holder,
+		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -78,7 +80,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
-		maps.Equal(st.lastPublished.closures, closures) &&
+		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -91,9 +93,16 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
 	for _, r := range newRecord.GetReplicas() {
-		switch closures[drain.Victim{Name: r.GetName(), Instance: r.GetInstance()}] {
+		victim := drain.Victim{Name: r.GetName(), Instance: r.GetInstance()}
+		r.StopNotice = cmp.Or(inputs.stopNotices[victim], r.GetStopNotice())
+		if r.GetClosure() == wire.Closure_CLOSURE_ALL { // the agent is stopping it
+			continue
+		}
+		switch closures[victim] {
+		case drain.CloseSilent:
+			r.Closure = wire.Closure_CLOSURE_SILENT
 		case drain.CloseUpgraded:
-			r.Closure = max(r.GetClosure(), wire.Closure_CLOSURE_UPGRADED)
+			r.Closure = wire.Closure_CLOSURE_UPGRADED
 		case drain.CloseAll:
 			r.Closure = wire.Closure_CLOSURE_ALL
 		}

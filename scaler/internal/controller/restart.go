@@ -63,14 +63,19 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	return ""
 }
 
-// applyRestart changes the decision for a function while its replicas are being replaced.
-func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
+// applyRestart changes the decision for a function while its replicas are being replaced. drainTimeout is how long
+// a batch may take to drain, which does not count as a lack of progress.
+func (st *functionState) applyRestart(now time.Time, f *workload.Function, drainTimeout time.Duration) {
 	r, d := st.restart, &st.decision
 	if r == nil {
 		return
 	}
 	goesToSleep := d.Replicas == 0 && (d.Kind == decide.IdleScaleDown || d.Kind == decide.ManualOverride)
-	if goesToSleep || d.Kind == decide.Unmanaged || now.Sub(r.lastProgressAt) > restartProgressTimeout {
+	progressTimeout := restartProgressTimeout
+	if r.replicasAfterBatch >= 0 {
+		progressTimeout += drainTimeout
+	}
+	if goesToSleep || d.Kind == decide.Unmanaged || now.Sub(r.lastProgressAt) > progressTimeout {
 		st.restart = nil
 		return
 	}
@@ -115,7 +120,7 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	switch {
 	case r.replicasAfterBatch > 0:
 		d.Replicas, d.Kind = r.replicasAfterBatch, decide.ManualOverride
-	case r.replicasAfterBatch == 0: // callers are waiting, so use the shorter idle drain timeout
+	case r.replicasAfterBatch == 0: // all replicas stop in one request, as for sleep
 		d.Replicas, d.Kind = 0, decide.IdleScaleDown
 	}
 }

@@ -57,7 +57,7 @@ type Decision struct {
 // Decide returns how many replicas f should have. f must be one of the functions passed to NewEvaluator.
 func (ev *Evaluator) Decide(f *Function) Decision {
 	if f.Paused && !f.HasInvalidConfig && !f.ExternallyManaged {
-		return decidePaused(f)
+		return decidePaused(ev.now, f)
 	}
 	if f.HasInvalidConfig {
 		return Decision{

@@ -80,6 +80,8 @@ type Function struct {
 	// Paused is true while an operator holds the function at zero replicas. StartedWhilePaused is true if
 	// something else, such as kubectl, started it anyway.
 	Paused, StartedWhilePaused bool
+	// PauseDeadline is when a pause stops waiting for async calls, or zero if it waits without limit.
+	PauseDeadline time.Time
 	// KeepAwakeStage is the stage of an operator's request to keep every function awake.
 	KeepAwakeStage KeepAwakeStage
 	// ReplicaOverride is the replica count pinned by an operator, or nil.
@@ -119,6 +121,8 @@ type OpenCalls struct {
 	InFlight           int // sync calls that a replica is serving
 	Streams            int // the InFlight calls that are streaming or upgraded
 	Connections        int // open TCP connections, which the other fields include
+	Standing           int // the InFlight calls that are WebSockets, event streams or other standing connections
+	Silent             int // the Standing WebSockets and event streams on which nothing is being sent
 	WaitingForReplica  int
 	AsyncAndEventCalls int // async attempts and event deliveries in progress
 }

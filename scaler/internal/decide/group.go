@@ -57,8 +57,9 @@ type GroupLimits struct {
 	NoStart       bool
 	// NoStop is true while nothing may scale down. A holder is then not asked to yield.
 	NoStop bool
-	// DrainTimeout is how long the calls of a yielding holder's dependents may take, or 0 for no limit.
-	DrainTimeout time.Duration
+	// DrainTimeout is how long the requests of a yielding holder's dependents may take, and ConnectionTimeout how long
+	// their standing connections may stay in use. Zero means no limit.
+	DrainTimeout, ConnectionTimeout time.Duration
 }
 
 // Groups decides which member of each exclusive group runs. The member that runs is the group's holder, and the
@@ -342,8 +343,13 @@ func (p *groupPass) hasWork(holder *Member) bool {
 	return p.hasWaitingWork(holder, p.turn.readyAt) || slices.ContainsFunc(p.usersOf(holder), hasRunningWork)
 }
 
+// hasRunningWork reports whether f has requests in progress, or standing connections that are not silent.
 func hasRunningWork(f *Function) bool {
-	return f.OpenCalls.InFlight+f.OpenCalls.AsyncAndEventCalls > 0 ||
+	return hasRunningRequests(f) || f.OpenCalls.Standing > f.OpenCalls.Silent
+}
+
+func hasRunningRequests(f *Function) bool {
+	return f.OpenCalls.InFlight > f.OpenCalls.Standing || f.OpenCalls.AsyncAndEventCalls > 0 ||
 		f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0
 }
 

@@ -57,13 +57,20 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 		h.drainStartedAt = p.ev.now
 	}
 	h.phase = drainingDependents
-	var deadline time.Time
-	if p.limits.DrainTimeout > 0 {
-		deadline = h.drainStartedAt.Add(p.limits.DrainTimeout)
-	}
-	if i := slices.IndexFunc(dependents, hasRunningWork); i >= 0 && (deadline.IsZero() || p.ev.now.Before(deadline)) {
-		h.awaited, h.drainedAt = dependents[i].Name, time.Time{}
-		return deadline
+	for _, f := range dependents {
+		timeout := p.limits.ConnectionTimeout
+		if hasRunningRequests(f) {
+			timeout = p.limits.DrainTimeout
+		}
+		var deadline time.Time
+		if timeout > 0 {
+			deadline = h.drainStartedAt.Add(timeout)
+		}
+		if hasRunningWork(f) && (deadline.IsZero() || p.ev.now.Before(deadline)) {
+			h.awaited = f.Name
+			h.drainedAt = time.Time{}
+			return deadline
+		}
 	}
 	h.drainedAt = cmp.Or(h.drainedAt, p.ev.now)
 	h.awaited, _ = p.findUnpassedCheck(dependents, h.drainedAt) // their last calls may have started work

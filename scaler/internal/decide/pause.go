@@ -1,5 +1,7 @@
 package decide
 
+import "time"
+
 // KeepAwakeStage is the stage of an operator's request to keep every function awake (slimfaas wake-all).
 type KeepAwakeStage int
 
@@ -15,12 +17,14 @@ const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-al
 // decidePaused holds a paused function at zero replicas. The controller waits for open sync calls when it
 // drains the replicas. It cannot see async calls that await their callback, because they have no open
 // connection, so the decision keeps the replicas until the started async calls have finished.
-func decidePaused(f *Function) Decision {
+func decidePaused(now time.Time, f *Function) Decision {
 	d := Decision{
 		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it",
 		WhatWouldChangeIt: "stays at 0 replicas until you run: slimfaas resume " + f.Name,
 	}
-	if f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
+	mayWait := f.PauseDeadline.IsZero() || now.Before(f.PauseDeadline)
+	if mayWait && f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
+		d.ReevaluateAt = f.PauseDeadline
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		d.Reason += "; its running async calls finish first"
 	}

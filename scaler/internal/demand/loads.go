@@ -41,6 +41,9 @@ type Load struct {
 	InFlight, Streams, WaitingForReplica, AsyncAndEventCalls int
 	// Connections counts the open TCP connections. The fields above include those that are activity.
 	Connections int
+	// Standing counts the standing connections among InFlight, and Silent the silent WebSockets and event streams
+	// among those.
+	Standing, Silent int
 	// RefusingReplicas names the ready replicas that refuse an edge's connections.
 	RefusingReplicas []string
 	// BacklogFullReplicas names the ready replicas whose accept backlog is full.
@@ -196,6 +199,8 @@ func (l *Loads) ByFunction() map[string]Load {
 			sum := sums[name]
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
+			sum.Standing += int(f.load.GetStanding())
+			sum.Silent += int(f.load.GetSilent())
 			sum.Connections += int(f.load.GetConnections())
 			// "Parked" is the protocol's name for calls that wait for a replica.
 			sum.WaitingForReplica += int(f.load.GetParked())

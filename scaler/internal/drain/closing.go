@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -16,52 +17,67 @@ type Closure int
 // The closures, from the smallest to the largest.
 const (
 	CloseNone     Closure = iota
+	CloseSilent           // WebSockets and event streams that fall silent from now on
 	CloseUpgraded         // upgraded connections, while the drain goes on waiting for other calls
-	CloseAll              // upgraded and TCP connections, because the victim is about to stop
+	CloseAll              // all standing connections, because the victim is about to stop
 )
 
-// closeOverdueUpgrades carries over the closures of the previous step, and has the upgraded connections closed whose
-// limit has passed before that of the other calls. The time counts from when each victim was chosen.
-func (d *Drain) closeOverdueUpgrades(previous *Drain, in Input) {
-	endsEarly := in.Limits.Upgraded > 0 && (in.Limits.Calls == 0 || in.Limits.Upgraded < in.Limits.Calls)
+// closeEarly carries over CloseAll from the previous step, and sets the closures that apply while the drain waits.
+func (d *Drain) closeEarly(previous *Drain, in Input) {
 	for _, victim := range d.Victims {
+		if !d.hasEarlierRequests(victim, in) {
+			d.RequestsEndedAt[victim] = cmp.Or(previous.RequestsEndedAt[victim], in.Now)
+		}
 		switch {
-		case previous != nil && previous.Closures[victim] == CloseAll:
+		case previous.Closures[victim] == CloseAll:
 			d.Closures[victim] = CloseAll
 			d.closingSince = previous.closingSince
-		case endsEarly && d.hasPassed(d.ChosenAt[victim].Add(in.Limits.Upgraded), in.Now) && hasConnections(victim, in):
+		case totalWork(victim, in).Connections == 0:
+		case d.isOverdue(victim, in.Limits.Upgraded, in):
 			d.Closures[victim] = CloseUpgraded
+			if previous.Closures[victim] != CloseUpgraded {
+				d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutUpgraded, Limit: in.Limits.Upgraded})
+			}
+		case in.Limits.ClosesSilent && d.hasOnlyConnections(victim, in):
+			d.Closures[victim] = CloseSilent
 		}
 	}
+}
+
+// hasEarlierRequests reports whether a request or async attempt from before the drain may be in progress on a victim.
+func (d *Drain) hasEarlierRequests(victim Victim, in Input) bool {
+	if in.AwaitsCallbacks || d.PublishedVersion == (Version{}) {
+		return true
+	}
+	return slices.ContainsFunc(in.LiveEdges, func(edge string) bool {
+		report := in.EdgeReport(edge, victim)
+		return !d.isAcknowledged(report) || report.requests() > report.Admitted
+	})
+}
+
+// hasOnlyConnections reports whether nothing but its connections keeps a victim from stopping. Before that, a silent
+// connection may be waiting for the result of other work.
+func (d *Drain) hasOnlyConnections(victim Victim, in Input) bool {
+	requestsEndedAt, haveEnded := d.RequestsEndedAt[victim]
+	if !haveEnded || in.ScaleDownBlocker != "" {
+		return false
+	}
+	return !in.NeedsIdleCheck || !findReplica(in.Replicas, victim).IdlePassedAt.Before(requestsEndedAt)
 }
 
 // closeBeforeStop has the connections of the Stoppable victims closed, and reports whether the stop must wait for that.
 func (d *Drain) closeBeforeStop(in Input) (mustWait bool) {
 	for _, victim := range d.Stoppable {
-		if !hasConnections(victim, in) {
+		connections := totalWork(victim, in).Connections
+		if connections == 0 {
 			continue
 		}
 		if d.Closures[victim] != CloseAll {
 			d.Closures[victim] = CloseAll
 			d.closingSince = in.Now
+			d.Cuts = append(d.Cuts, Cut{victim, CutConnections, connections, in.Limits.Connections})
 		}
 		mustWait = true
 	}
 	return mustWait && !d.hasPassed(d.closingSince.Add(closeTimeout), in.Now)
-}
-
-// hasConnections reports whether an edge has upgraded or TCP connections to the victim.
-func hasConnections(victim Victim, in Input) bool {
-	return slices.ContainsFunc(in.LiveEdges, func(edge string) bool { return in.EdgeReport(edge, victim).Connections > 0 })
-}
-
-// hasPassed reports whether a deadline has passed. If not, it asks for another step at that time.
-func (d *Drain) hasPassed(deadline, now time.Time) bool {
-	if !now.Before(deadline) {
-		return true
-	}
-	if d.NextStepAt.IsZero() || deadline.Before(d.NextStepAt) {
-		d.NextStepAt = deadline
-	}
-	return false
 }

@@ -5,7 +5,6 @@ package drain
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,7 +54,9 @@ type Drain struct {
 	// Spared lists earlier victims that were kept because their calls lasted too long. Other replicas are
 	// chosen first.
 	Spared []Victim
-	// IdleSince is when each victim was first seen without open calls.
+	// RequestsEndedAt is when each victim was first seen without requests from before the drain.
+	RequestsEndedAt map[Victim]time.Time
+	// IdleSince is when each victim was first seen without open calls that the drain waits for.
 	IdleSince map[Victim]time.Time
 	// Stoppable lists the victims that may be stopped now, and RemainingReplicas is the replica count
 	// afterwards. Both are valid when Step returns Stop.
@@ -64,16 +65,21 @@ type Drain struct {
 	// Closures has the victims whose connections the edges must close. It is published with them.
 	Closures     map[Victim]Closure
 	closingSince time.Time // when a victim last got CloseAll
+	// Cuts lists the work that this step has decided to end.
+	Cuts    []Cut
+	stopped []Victim // victims whose stop has been asked for
 	// NextStepAt is when the passing of time alone may change the result of Step, or zero.
 	NextStepAt time.Time
 }
 
 // Report is one edge's report on one victim.
 type Report struct {
-	Version     Version // of the record that the edge has applied
-	OpenCalls   int
-	Connections int  // upgraded and TCP connections among OpenCalls
-	HasReported bool // false if the edge has not reported
+	Version      Version // of the record that the edge has applied
+	OpenCalls    int
+	Connections  int  // standing connections among OpenCalls
+	Admitted     int  // requests among OpenCalls that were admitted during the drain
+	ClosedSilent int  // connections that the edge has closed for CloseSilent
+	HasReported  bool // false if the edge has not reported
 }
 
 // Input holds the inputs of one step.
@@ -96,8 +102,10 @@ type Input struct {
 	AwaitsCallbacks bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
-	// Limits say how long to wait for open calls.
-	Limits Limits
+	// Limits say how long to wait for open calls. They count from LimitsStartAt or, if that is zero, from when each
+	// victim was chosen.
+	Limits        Limits
+	LimitsStartAt time.Time
 	// MeanCallDuration is the mean duration of a call, or 0 if unknown.
 	MeanCallDuration time.Duration
 	LiveEdges        []string // names of the live edges
@@ -129,11 +137,12 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	}
 	next := &Drain{
 		StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{},
-		Closures: map[Victim]Closure{},
+		Closures: map[Victim]Closure{}, RequestsEndedAt: map[Victim]time.Time{},
 	}
 	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
 		next.StartedAt = d.StartedAt
+		next.stopped = slices.Clone(d.stopped)
 		earlierVictims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
 			return findReplica(in.Replicas, v) == nil
 		})
@@ -154,14 +163,16 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d != nil && slices.Equal(next.Victims, earlierVictims) {
 		next.PublishedVersion = d.PublishedVersion
 	}
-	timedOut := in.Limits.Calls > 0 && next.hasPassed(next.StartedAt.Add(in.Limits.Calls), in.Now)
-	next.closeOverdueUpgrades(d, in)
+	next.closeEarly(cmp.Or(d, &Drain{}), in)
 	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable
 	}) {
+		for _, victim := range next.Victims { // asks for a step at the limit, in case no edge reports
+			next.isOverdue(victim, in.Limits.Connections, in)
+		}
 		return next, Publish, "the function table to be published"
 	}
-	waitingFor, edgeListIsFresh := next.findStoppable(d, in, timedOut)
+	waitingFor, edgeListIsFresh := next.findStoppable(d, in)
 	switch {
 	case waitingFor != "" && (in.StopAllAtOnce || len(next.IdleSince) == 0):
 		return next, Wait, waitingFor
@@ -174,8 +185,9 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 			return next, Wait, blocker
 		}
 		if next.closeBeforeStop(in) {
-			return next, Wait, "the edges to close WebSockets and TCP connections"
+			return next, Wait, "the edges to close the standing connections"
 		}
+		next.recordStop(in)
 		return next, Stop, waitingFor
 	}
 	return next, Wait, waitingFor
@@ -200,15 +212,15 @@ func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 // findStoppable sets d.Stoppable, d.IdleSince and d.RemainingReplicas, given the drain's previous state.
 // waitingFor describes what the first busy victim is waiting for. edgeListIsFresh is false if the live edges
 // must be reread before some victim may stop.
-func (d *Drain) findStoppable(previous *Drain, in Input, timedOut bool) (waitingFor string, edgeListIsFresh bool) {
+func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edgeListIsFresh bool) {
 	edgeListIsFresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.StartedAt)
 	sorted := slices.Clone(d.Victims)
 	if in.StopsByOrdinal {
 		slices.SortFunc(sorted, ByOrdinalDescending)
 	}
 	for _, victim := range sorted {
-		if findReplica(in.Replicas, victim).Routable && !timedOut {
-			if blocker := blockingEdge(victim, d.PublishedVersion, in); blocker != "" {
+		if findReplica(in.Replicas, victim).Routable {
+			if blocker := d.blockingWork(victim, in); blocker != "" {
 				waitingFor = cmp.Or(waitingFor, blocker)
 				continue
 			}
@@ -235,6 +247,14 @@ func (d *Drain) findStoppable(previous *Drain, in Input, timedOut bool) (waiting
 	return waitingFor, edgeListIsFresh
 }
 
+// CheckDueAt returns the time before which an idle check of the victim says nothing, because its work has changed.
+func (d *Drain) CheckDueAt(victim Victim) time.Time {
+	if d.IdleSince[victim].After(d.RequestsEndedAt[victim]) {
+		return d.IdleSince[victim]
+	}
+	return d.RequestsEndedAt[victim]
+}
+
 // WithoutStoppable returns the drain without its Stoppable victims, or nil if none is left.
 func (d *Drain) WithoutStoppable() *Drain {
 	remainder := *d
@@ -253,24 +273,6 @@ func findReplica(replicas []Replica, v Victim) *Replica {
 		return &replicas[i]
 	}
 	return nil
-}
-
-// blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain, or
-// the callbacks that are awaited. It returns "" if there is neither.
-func blockingEdge(victim Victim, publishedVersion Version, in Input) string {
-	if in.AwaitsCallbacks {
-		return "the callbacks of async calls"
-	}
-	for _, edge := range in.LiveEdges {
-		report := in.EdgeReport(edge, victim)
-		switch {
-		case !report.HasReported || report.Version.Before(publishedVersion):
-			return fmt.Sprintf("%s to stop routing to %s", edge, victim.Name)
-		case report.OpenCalls > 0:
-			return fmt.Sprintf("%d open on %s at %s", report.OpenCalls, victim.Name, edge)
-		}
-	}
-	return ""
 }
 
 // reselectDelay is how long a victim may stay busy before a replica with no calls, or only short ones, may

@@ -26,7 +26,7 @@ func newScript(t *testing.T, replicaCount int) *script {
 	s := &script{t: t, now: time.Unix(1000, 0), reports: map[string]drain.Report{}}
 	s.in = drain.Input{
 		RequestedReplicas: replicaCount, LiveEdges: []string{"edge-0", "edge-1"},
-		Limits: drain.LimitsFor(drain.Sleep, drain.Timeouts{Idle: 30 * time.Second}),
+		Limits: drain.LimitsFor(drain.Sleep, drain.Timeouts{Idle: 30 * time.Second, IdleIsExplicit: true}),
 	}
 	for i := range replicaCount {
 		s.in.Replicas = append(s.in.Replicas, drain.Replica{Victim: victim(i), Routable: true})
@@ -208,7 +208,7 @@ func (s *script) expectStopped(wantRemaining int, victims ...drain.Victim) *scri
 func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 4)
-	s.in.Limits.Calls = 0 // as for the autoscaler, which never interrupts a call
+	s.in.Limits = drain.Limits{} // as for the autoscaler, which never interrupts a call
 	s.setTarget(1).step(drain.Publish, "", victim(1), victim(2), victim(3))
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
@@ -236,7 +236,7 @@ func TestIdleReplicaReplacesBusyVictim(t *testing.T) {
 func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 3).setTarget(2).step(drain.Publish, "", victim(2))
-	s.in.Limits.Calls = 0
+	s.in.Limits = drain.Limits{}
 	for i := range s.in.Replicas {
 		s.in.Replicas[i].OpenCalls = 3 - i
 	}

@@ -16,28 +16,87 @@ const (
 	Autoscale
 )
 
-// Timeouts are the scaler's settings for drains. Zero means no limit.
-type Timeouts struct {
-	Idle   time.Duration // SCALER_IDLE_DRAIN_TIMEOUT
-	Manual time.Duration // SCALER_DRAIN_TIMEOUT
+// String names the reason so that it can follow the word "for".
+func (r Reason) String() string {
+	return [...]string{
+		Sleep: "sleep", GroupSwitch: "a switch in its exclusive group", Restart: "a restart", RollingRestart: "a restart",
+		Pause: "a pause", Override: "a scale-in by an operator", Autoscale: "autoscaling",
+	}[r]
 }
 
-// Limits say how long a drain waits for each kind of work. Zero means no limit.
+// Timeouts are the settings for drains.
+type Timeouts struct {
+	Idle           time.Duration // SCALER_IDLE_DRAIN_TIMEOUT; zero means no limit
+	IdleIsExplicit bool          // the user has set it
+	Manual         time.Duration // SCALER_DRAIN_TIMEOUT; zero means no limit
+	// Operator is the --timeout of a restart or pause, zero for --force, and nil if neither was given.
+	Operator *time.Duration
+}
+
+// The names under which users know the Timeouts.
+const (
+	settingIdle    = "SCALER_IDLE_DRAIN_TIMEOUT"
+	settingManual  = "SCALER_DRAIN_TIMEOUT"
+	settingTimeout = "--timeout"
+	settingForce   = "--force"
+)
+
+// Limit is how long a drain waits for one kind of work. The zero value is no limit.
+type Limit struct {
+	Timeout time.Duration
+	Setting string // where Timeout comes from
+}
+
+// IsSet reports whether there is a limit.
+func (l Limit) IsSet() bool { return l.Setting != "" }
+
+// isShorterThan reports whether l ends a wait before other does.
+func (l Limit) isShorterThan(other Limit) bool {
+	return l.IsSet() && (!other.IsSet() || l.Timeout < other.Timeout)
+}
+
+// limitOf returns the limit of a setting for which zero means none.
+func limitOf(timeout time.Duration, setting string) Limit {
+	if timeout == 0 {
+		return Limit{}
+	}
+	return Limit{timeout, setting}
+}
+
+// Limits say how long each kind of work may delay the stop of a replica.
 type Limits struct {
-	// Calls applies to all open calls, including event streams and TCP connections. After it the replica stops.
-	Calls time.Duration
-	// Upgraded applies to upgraded connections, such as WebSockets. After it the edges close them.
-	Upgraded time.Duration
+	// Requests applies to requests and async attempts.
+	Requests Limit
+	// Connections applies to standing connections, which have no end of their own: upgraded connections, event
+	// streams and TCP connections. Those that remain are closed just before the stop.
+	Connections Limit
+	// Upgraded is set if upgraded connections are closed before that, while the drain goes on.
+	Upgraded Limit
+	// ClosesSilent is true if WebSockets and event streams are closed as soon as they fall silent, once the replica
+	// has no request and passes its idle check.
+	ClosesSilent bool
 }
 
 // LimitsFor returns the limits of a drain. It is the only place that decides how long work may delay a stop.
 func LimitsFor(reason Reason, timeouts Timeouts) Limits {
-	switch reason {
-	case Autoscale: // nobody waits for the stop, so requests finish, but a WebSocket never would
-		return Limits{Upgraded: timeouts.Manual}
-	case RollingRestart, Pause, Override:
-		return Limits{Calls: timeouts.Manual, Upgraded: timeouts.Manual}
-	default:
-		return Limits{Calls: timeouts.Idle, Upgraded: timeouts.Idle}
+	idle := limitOf(timeouts.Idle, settingIdle)
+	manual := limitOf(timeouts.Manual, settingManual)
+	isCommand := reason == Restart || reason == RollingRestart || reason == Pause
+	limits := Limits{Requests: manual, Connections: manual, ClosesSilent: isCommand || reason == GroupSwitch}
+	switch {
+	case isCommand && timeouts.Operator != nil:
+		limits.Requests = Limit{*timeouts.Operator, settingTimeout}
+		if *timeouts.Operator == 0 {
+			limits.Requests.Setting = settingForce
+		}
+		limits.Connections = limits.Requests
+	case reason == Autoscale: // nobody waits for the stop, so all work may finish, but a WebSocket never would
+		return Limits{Upgraded: manual}
+	case reason == Sleep || reason == GroupSwitch || reason == Restart: // new calls wait for the stop, or cancel it
+		limits.Connections = idle
+		if timeouts.IdleIsExplicit || manual.isShorterThan(idle) {
+			limits.Requests = idle
+		}
 	}
+	return limits
 }

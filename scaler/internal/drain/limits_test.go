@@ -9,30 +9,60 @@ import (
 
 func TestLimitsFor(t *testing.T) {
 	t.Parallel()
-	const (
-		idle    = 30 * time.Second
-		manual  = 300 * time.Second
-		noLimit = 0
+	var (
+		none     = drain.Limit{}
+		idle     = drain.Limit{Timeout: 30 * time.Second, Setting: "SCALER_IDLE_DRAIN_TIMEOUT"}
+		manual   = drain.Limit{Timeout: 300 * time.Second, Setting: "SCALER_DRAIN_TIMEOUT"}
+		short    = drain.Limit{Timeout: time.Second, Setting: "SCALER_DRAIN_TIMEOUT"}
+		operator = drain.Limit{Timeout: time.Hour, Setting: "--timeout"}
+		force    = drain.Limit{Setting: "--force"}
+
+		defaults     = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout}
+		explicitIdle = drain.Timeouts{Idle: idle.Timeout, IdleIsExplicit: true, Manual: manual.Timeout}
+		noIdle       = drain.Timeouts{IdleIsExplicit: true, Manual: manual.Timeout}
+		noManual     = drain.Timeouts{Idle: idle.Timeout}
+		shortManual  = drain.Timeouts{Idle: idle.Timeout, Manual: short.Timeout}
+		withTimeout  = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout, Operator: &operator.Timeout}
+		withForce    = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout, Operator: &force.Timeout}
 	)
-	for _, c := range []struct {
-		name            string
-		reason          drain.Reason
-		calls, upgraded time.Duration
+	for i, c := range []struct {
+		reason                          drain.Reason
+		timeouts                        drain.Timeouts
+		requests, connections, upgraded drain.Limit
+		closesSilent                    bool
 	}{
-		{"sleep", drain.Sleep, idle, idle},
-		{"group switch", drain.GroupSwitch, idle, idle},
-		{"restart", drain.Restart, idle, idle},
-		{"rolling restart", drain.RollingRestart, manual, manual},
-		{"pause", drain.Pause, manual, manual},
-		{"override", drain.Override, manual, manual},
-		{"autoscaling", drain.Autoscale, noLimit, manual},
+		{drain.Sleep, defaults, manual, idle, none, false},
+		{drain.GroupSwitch, defaults, manual, idle, none, true},
+		{drain.Restart, defaults, manual, idle, none, true},
+		{drain.RollingRestart, defaults, manual, manual, none, true},
+		{drain.Pause, defaults, manual, manual, none, true},
+		{drain.Override, defaults, manual, manual, none, false},
+		{drain.Autoscale, defaults, none, none, manual, false},
+
+		{drain.Sleep, explicitIdle, idle, idle, none, false},
+		{drain.GroupSwitch, explicitIdle, idle, idle, none, true},
+		{drain.Restart, explicitIdle, idle, idle, none, true},
+		{drain.Pause, explicitIdle, manual, manual, none, true},
+		{drain.Restart, noIdle, none, none, none, true},
+		{drain.Restart, noManual, none, idle, none, true},
+		{drain.Pause, noManual, none, none, none, true},
+		{drain.Autoscale, noManual, none, none, none, false},
+		{drain.GroupSwitch, shortManual, idle, idle, none, true},
+		{drain.Pause, shortManual, short, short, none, true},
+
+		{drain.Restart, withTimeout, operator, operator, none, true},
+		{drain.RollingRestart, withTimeout, operator, operator, none, true},
+		{drain.Pause, withForce, force, force, none, true},
+		{drain.Sleep, withForce, manual, idle, none, false},
+		{drain.GroupSwitch, withForce, manual, idle, none, true},
+		{drain.Override, withForce, manual, manual, none, false},
+		{drain.Autoscale, withForce, none, none, manual, false},
 	} {
-		want := drain.Limits{Calls: c.calls, Upgraded: c.upgraded}
-		if got := drain.LimitsFor(c.reason, drain.Timeouts{Idle: idle, Manual: manual}); got != want {
-			t.Errorf("%s: %+v, want %+v", c.name, got, want)
+		want := drain.Limits{
+			Requests: c.requests, Connections: c.connections, Upgraded: c.upgraded, ClosesSilent: c.closesSilent,
 		}
-		if got := drain.LimitsFor(c.reason, drain.Timeouts{}); got != (drain.Limits{}) {
-			t.Errorf("%s without timeouts: %+v", c.name, got)
+		if got := drain.LimitsFor(c.reason, c.timeouts); got != want {
+			t.Errorf("row %d, %s: %+v, want %+v", i, c.reason, got, want)
 		}
 	}
 }

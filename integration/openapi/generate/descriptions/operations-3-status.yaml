@@ -1,3 +1,12 @@
+parameters:
+  drainTimeout:
+    name: timeout
+    in: query
+    type: number
+    text: >-
+      How many seconds running calls and open connections may delay the stop of a replica, from 0 to 86400. By default,
+      the scaler's drain timeouts apply.
+
 sections:
 - name: Status
   text: Find out what is running. None of these routes wakes a function.
@@ -98,19 +107,21 @@ sections:
     id: restartFunction
     summary: Restart a function
     text: Begins to replace all replicas. `/explain/{function}` has `Restarting` until the last one is replaced.
+    parameters: [drainTimeout]
     responses:
       200: {text: The restart has begun., json: Explanation}
-    problems: [not-restarted, paused 409, not-yet, unavailable]
+    problems: [bad-request, not-restarted, paused 409, not-yet, unavailable]
   - route: PUT /pause/{function}
     id: pauseFunction
     summary: Pause a function
     text: >-
       Stops a function and keeps it at zero replicas, for example during maintenance. Sync calls get 503, and async
       calls wait in the queue.
+    parameters: [drainTimeout]
     responses:
       202: &stored {text: "The change is stored, but no scaler has applied it yet."}
       204: {text: The function is paused. Its replicas may still be stopping.}
-    problems: [not-paused, unavailable]
+    problems: [bad-request, not-paused, unavailable]
   - route: DELETE /pause/{function}
     id: resumeFunction
     summary: Resume a function

@@ -145,6 +145,8 @@ schemas:
       Scaling: The autoscaler's calculation. Present while a function with a target or triggers is awake.
       AsyncCalls: Describes the reduced async concurrency of a function that has reported being busy.
       Awaited: The dependencies, or the condition for draining, that the function is waiting for.
+      DrainTimeoutSeconds: The `timeout` of the restart or pause in progress, if one was given.
+      Cuts: The last five times that requests or connections were ended in order to stop a replica, oldest first.
       Port: The port on which replicas are called, and why. Empty if there was no choice.
       Ports: *edgePorts
       NotReady: Up to ten reasons why replicas are missing, not ready or unreachable.
@@ -152,6 +154,12 @@ schemas:
       Warnings: Warnings about the function's configuration.
       Epoch: &epoch The election term of the leading scaler.
       Leader: The scaler that responded.
+  Cut:
+    go: scaler/internal/controller.Cut
+    text: Work that was ended in order to stop a replica.
+    fields:
+      AgoMs: The time since then, in milliseconds.
+      Detail: What was ended and why, and the setting that would have prevented it.
   ReplicaCounts:
     go: scaler/internal/controller.ReplicaCounts
     text: A function's replicas by state.

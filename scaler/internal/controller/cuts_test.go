@@ -1,0 +1,152 @@
+package controller_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// hasClosure returns a condition that is true while the function's first replica is published with the closure.
+func (fx *fixture) hasClosure(name string, closure wire.Closure) func() bool {
+	return func() bool {
+		replicas := fx.lastRecord(name).GetReplicas()
+		return len(replicas) > 0 && replicas[0].GetClosure() == closure
+	}
+}
+
+func (fx *fixture) setOperatorTimeout(name string, timeout *time.Duration) {
+	fx.t.Helper()
+	if err := fx.scalerController.SetOperatorTimeout(fx.t.Context(), name, timeout); err != nil {
+		fx.t.Fatal(err)
+	}
+}
+
+func (fx *fixture) reportAsyncCalls(calls *wire.FunctionDemand) {
+	fx.queue.mu.Lock()
+	defer fx.queue.mu.Unlock()
+	fx.queue.demand = &wire.DemandReport{Term: 1, Full: true, Parts: 1, Functions: []*wire.FunctionDemand{calls}}
+}
+
+// runWithOneReplica runs body while the function f has one replica, and would keep it.
+func runWithOneReplica(t *testing.T, body func(*fixture, *scriptedChecker)) {
+	t.Helper()
+	runWithChecker(t, func(fx *fixture) {
+		fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
+		fx.scaleDirectly("f", 1)
+	}, func(fx *fixture, checker *scriptedChecker) {
+		fx.sleep(6 * time.Second)
+		body(fx, checker)
+	})
+}
+
+func TestRestartCutsRequestAtItsTimeoutAndReportsIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeout *time.Duration
+		after   time.Duration
+		advice  string
+	}{
+		"default": {nil, 5 * time.Minute, "raise SCALER_DRAIN_TIMEOUT"},
+		"timeout": {new(20 * time.Minute), 20 * time.Minute, "raise --timeout"},
+		"force":   {new(time.Duration(0)), 0, "omit --force"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithOneReplica(t, func(fx *fixture, checker *scriptedChecker) {
+				fx.edges[0].addCalls("f", "f-0", 1)
+				fx.setOperatorTimeout("f", c.timeout)
+				fx.requestRestart("f", "")
+				elapsed := fx.waitUntil("the cut", time.Hour, func() bool {
+					_, log := checker.observed()
+					return strings.Contains(log, c.advice)
+				})
+				if elapsed < c.after-time.Second || elapsed > c.after+time.Second {
+					t.Errorf("cut after %s, want %s", elapsed, c.after)
+				}
+				fx.waitUntil("the restart ends", time.Second, func() bool { return !fx.explain("f").Restarting })
+				cuts := fx.explain("f").Cuts
+				if len(cuts) != 1 || !strings.Contains(cuts[0].Detail, "f-0 was stopped for a restart with 1 request") ||
+					!strings.Contains(cuts[0].Detail, c.advice) {
+					t.Errorf("cuts: %+v", cuts)
+				}
+				if notice := fx.lastRecord("f").GetReplicas()[0].GetStopNotice(); notice != "" {
+					t.Errorf("the new replica has the notice %q", notice)
+				}
+			})
+		})
+	}
+}
+
+func TestPauseAwaitsAsyncCallsUnlessItHasATimeout(t *testing.T) {
+	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
+		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1})
+		fx.sleep(15 * time.Second)
+		fx.applyOverrideOp(hold.PauseOp("f"))
+		isStopped := func() bool { return fx.requestedReplicas("f") == 0 }
+		fx.assertNever("stopped", 6*time.Minute, isStopped)
+		if awaited := strings.Join(fx.explain("f").WaitingFor, ""); !strings.Contains(awaited, "async calls") {
+			t.Errorf("waiting for %q", awaited)
+		}
+		fx.setOperatorTimeout("f", new(time.Minute))
+		fx.assertNever("stopped", 59*time.Second, isStopped)
+		fx.waitUntil("stopped", 2*time.Second, isStopped)
+		if cuts := fx.explain("f").Cuts; len(cuts) != 1 || !strings.Contains(cuts[0].Detail, "awaited their callback") {
+			t.Errorf("cuts: %+v", cuts)
+		}
+	})
+}
+
+func TestSilentConnectionIsNoCallForMaxWait(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		fx.call("a")
+		fx.edges[1].setConnections("a", 1, 1)
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.waitUntil("closing after the minimum stay", 11*time.Second, fx.hasClosure("a", wire.Closure_CLOSURE_SILENT))
+		fx.edges[1].setConnections("a", 0, 0)
+		fx.waitUntil("b starts", time.Second, fx.isRequested("b"))
+	})
+}
+
+func TestConnectionInUseGetsMaxWaitAndIdleDrainTimeout(t *testing.T) {
+	runWithGroup(t, nil, func(fx *fixture) {
+		fx.call("a")
+		fx.edges[1].setConnections("a", 1, 0)
+		fx.edges[0].addWaitingCalls("b", 1)
+		fx.expectRecordStays("a", "1 READY", 19*time.Second)
+		isClosing := fx.hasClosure("a", wire.Closure_CLOSURE_ALL)
+		fx.assertNever("closing", 30*time.Second, isClosing)
+		fx.waitUntil("closing", 2*time.Second, isClosing)
+	})
+}
+
+func TestConnectionsOfDependentDelayHandoverOnlyWhileInUse(t *testing.T) {
+	for name, c := range map[string]struct {
+		silent uint32
+		within time.Duration
+	}{"silent": {1, 11 * time.Second}, "in use": {0, 52 * time.Second}} {
+		t.Run(name, func(t *testing.T) {
+			runWithDependent(t, "", func(fx *fixture, _ *scriptedChecker) {
+				fx.edges[0].setConnections("ui", 1, c.silent)
+				fx.edges[0].addWaitingCalls("b", 1)
+				if elapsed := fx.waitUntil("b is ready", c.within, fx.isReady("b")); elapsed < c.within-3*time.Second {
+					t.Errorf("already after %s", elapsed)
+				}
+			})
+		})
+	}
+}
+
+func TestBusyHolderKeepsItsSilentConnectionAndServes(t *testing.T) {
+	runWithBusyHolder(t, func(fx *fixture, checker *scriptedChecker) {
+		fx.edges[0].setConnections("a", 1, 1)
+		fx.edges[0].addCalls("a", "a-0", -1)
+		fx.assertNever("closing", time.Minute, func() bool {
+			return !fx.hasClosure("a", wire.Closure_CLOSURE_UNSPECIFIED)()
+		})
+		fx.waitUntil("a serves", time.Second, fx.isReady("a"))
+		checker.set(decide.IdlePassed, "a-0")
+		fx.waitUntil("closing", 10*time.Second, fx.hasClosure("a", wire.Closure_CLOSURE_SILENT))
+	})
+}

@@ -1,0 +1,69 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+)
+
+// operatorTimeout is the --timeout of a restart or pause, which is zero for --force. Like a restart, it ends with the
+// leader's term.
+type operatorTimeout struct {
+	timeout     time.Duration
+	requestedAt time.Time
+}
+
+// SetOperatorTimeout sets how long work may delay the restart or pause that an operator is asking for. If timeout is
+// nil, the settings apply. It returns ErrNotLeading on a standby scaler.
+func (c *Controller) SetOperatorTimeout(ctx context.Context, function string, timeout *time.Duration) error {
+	return c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
+		st := t.states[function]
+		if st == nil {
+			return
+		}
+		st.operatorTimeout = nil
+		if timeout != nil {
+			st.operatorTimeout = &operatorTimeout{timeout: *timeout, requestedAt: time.Now()}
+		}
+	})
+}
+
+// updatePauseDeadline returns when the operator's timeout ends, or the zero time. It forgets the timeout once the
+// pause has taken effect, so that it does not apply to replicas that something else starts later.
+func (st *functionState) updatePauseDeadline(isPausedAtZero bool) time.Time {
+	if isPausedAtZero {
+		st.operatorTimeout = nil
+	}
+	if st.operatorTimeout == nil {
+		return time.Time{}
+	}
+	return st.operatorTimeout.requestedAt.Add(st.operatorTimeout.timeout)
+}
+
+// limitsStartAt returns when an operator's timeout begins: with the command, and for a restart again with each batch.
+// It returns the zero time if none applies.
+func (st *functionState) limitsStartAt(reason drain.Reason) time.Time {
+	switch {
+	case st.operatorTimeout == nil:
+	case reason == drain.Pause:
+		return st.operatorTimeout.requestedAt
+	case st.restart != nil:
+		return st.restart.lastProgressAt
+	}
+	return time.Time{}
+}
+
+// explainOperatorWait adds the timeout of a restart or pause, and the async calls that a pause waits for before its
+// drain begins.
+func (st *functionState) explainOperatorWait(e *Explanation) {
+	input := st.decisionInput
+	if st.operatorTimeout != nil && (st.restart != nil || input.Paused) {
+		e.DrainTimeoutSeconds = new(st.operatorTimeout.timeout.Seconds())
+	}
+	if calls := input.AsyncCalls.Running + input.AsyncCalls.AwaitingCallback; input.Paused && st.drain == nil &&
+		calls > 0 && st.decision.Replicas > 0 {
+		e.WaitingFor = append(e.WaitingFor, fmt.Sprintf("%d open on %s (async calls that have begun)", calls, input.Name))
+	}
+}

@@ -1,0 +1,82 @@
+package drain
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// CutKind is a kind of work that a drain may end.
+type CutKind int
+
+// The kinds of cut.
+const (
+	CutRequests    CutKind = iota // the replica is stopped during requests or async attempts
+	CutCallbacks                  // the replica is stopped while async calls await their callback
+	CutConnections                // standing connections are closed at their limit
+	CutUpgraded                   // upgraded connections are closed at their own limit
+	CutSilent                     // WebSockets or event streams were closed because they were silent
+)
+
+// Cut is work on a victim that a drain does not wait for.
+type Cut struct {
+	Victim Victim
+	Kind   CutKind
+	Count  int   // zero if it is not known
+	Limit  Limit // that has passed; not set for CutSilent
+}
+
+// Describe tells users what was cut, and which setting would have prevented it.
+func (c Cut) Describe(reason Reason) string {
+	name := c.Victim.Name
+	switch c.Kind {
+	case CutRequests:
+		return fmt.Sprintf("%s was stopped for %s with %s in progress %s", name, reason, countOf(c.Count, "request"),
+			c.Limit.describeCut())
+	case CutCallbacks:
+		return fmt.Sprintf("%s was stopped for %s while async calls awaited their callback, %s", name, reason,
+			c.Limit.describeCut())
+	case CutUpgraded:
+		return fmt.Sprintf("closed the upgraded connections to %s for %s %s", name, reason, c.Limit.describeCut())
+	case CutSilent:
+		return fmt.Sprintf("closed %s to %s for %s; set or raise %s to allow a longer silence",
+			countOf(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
+	default:
+		return fmt.Sprintf("closed %s to %s for %s %s", countOf(c.Count, "standing connection"), name, reason,
+			c.Limit.describeCut())
+	}
+}
+
+// Notice returns the text for the caller of a request that fails because of the cut.
+func (c Cut) Notice(reason Reason) string {
+	return fmt.Sprintf("SlimFaas stopped the replica for %s %s", reason, c.Limit.describeCut())
+}
+
+func (l Limit) describeCut() string {
+	if l.Setting == settingForce {
+		return "without waiting; omit " + settingForce + " to wait"
+	}
+	return fmt.Sprintf("after a drain of %s; raise %s to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
+}
+
+// recordStop adds to d.Cuts what the stop of the Stoppable victims ends. A repeated stop adds nothing.
+func (d *Drain) recordStop(in Input) {
+	for _, victim := range d.Stoppable {
+		if slices.Contains(d.stopped, victim) || !findReplica(in.Replicas, victim).Routable {
+			continue
+		}
+		d.stopped = append(d.stopped, victim)
+		work := totalWork(victim, in)
+		if work.ClosedSilent > 0 {
+			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutSilent, Count: work.ClosedSilent})
+		}
+		if work.requests() > 0 {
+			d.Cuts = append(d.Cuts, Cut{victim, CutRequests, work.requests(), in.Limits.Requests})
+		}
+		if in.AwaitsCallbacks {
+			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutCallbacks, Limit: in.Limits.Requests})
+		}
+	}
+}

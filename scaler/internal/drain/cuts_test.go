@@ -1,0 +1,79 @@
+package drain_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+)
+
+// groupSwitchScript returns a published drain of one replica with the default timeouts.
+func groupSwitchScript(t *testing.T) *script {
+	t.Helper()
+	s := newScript(t, 1).setTarget(0)
+	s.in.Limits = drain.LimitsFor(drain.GroupSwitch, drain.Timeouts{Idle: 30 * time.Second, Manual: 5 * time.Minute})
+	return s.step(drain.Publish, "", victim(0))
+}
+
+func (s *script) expectCuts(want ...string) *script {
+	s.t.Helper()
+	var got []string
+	for _, cut := range s.drain.Cuts {
+		got = append(got, cut.Describe(drain.GroupSwitch))
+	}
+	if !slices.Equal(got, want) {
+		s.t.Fatalf("cuts are %q, want %q", got, want)
+	}
+	return s
+}
+
+func TestRequestOutlastsTheLimitOfConnections(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	groupSwitchScript(t).edgesReport(v, 1, 2).advanceClock(time.Minute).rereadEdgeList().
+		step(drain.Wait, "(1 request, 2 standing connections), for up to 5m (SCALER_DRAIN_TIMEOUT)", v).
+		expectClosure(v, drain.CloseNone, 4*time.Minute).expectCuts().
+		edgesReport(v, 0, 2).step(drain.Wait, "the edges to close", v).
+		expectCuts("closed 2 standing connections to fn-hello-0 for a switch in its exclusive group after a drain of 30s; "+
+			"raise SCALER_IDLE_DRAIN_TIMEOUT to wait longer").
+		edgesReport(v, 0, 0).step(drain.Stop, "", v).expectCuts()
+}
+
+func TestCutRequestIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	groupSwitchScript(t).edgesReport(v, 1, 0).advanceClock(5*time.Minute).rereadEdgeList().step(drain.Stop, "", v).
+		expectCuts("fn-hello-0 was stopped for a switch in its exclusive group with 1 request in progress after a drain "+
+			"of 5m; raise SCALER_DRAIN_TIMEOUT to wait longer").
+		step(drain.Stop, "", v).expectCuts()
+}
+
+func TestSilenceCountsOnlyWithoutOtherWork(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	s := groupSwitchScript(t)
+	s.in.NeedsIdleCheck = true
+	s.in.Replicas[0].IdlePassedAt = s.now
+	s.edgesReport(v, 1, 1).step(drain.Wait, "2 open", v).expectClosure(v, drain.CloseNone, 30*time.Second).
+		advanceClock(time.Second).edgesReport(v, 0, 1).
+		step(drain.Wait, "1 open", v).expectClosure(v, drain.CloseNone, 29*time.Second) // the check is older
+	s.in.Replicas[0].IdlePassedAt = s.now
+	s.step(drain.Wait, "1 open", v).expectClosure(v, drain.CloseSilent, 29*time.Second)
+	s.in.Replicas[0].IdlePassedAt = time.Time{}
+	s.step(drain.Wait, "1 open", v).expectClosure(v, drain.CloseNone, 29*time.Second)
+
+	s.in.Replicas[0].IdlePassedAt = s.now
+	s.reports["edge-0/"+v.Name] = drain.Report{Version: s.drain.PublishedVersion, HasReported: true, ClosedSilent: 1}
+	s.rereadEdgeList().step(drain.Stop, "", v).expectCuts("closed 1 silent connection to fn-hello-0 for a switch in its " +
+		"exclusive group; set or raise SlimFaas/StreamIdleTimeout to allow a longer silence")
+}
+
+func TestVictimAddedLaterGetsItsWholeTimeout(t *testing.T) {
+	t.Parallel()
+	s := newScript(t, 2).setTarget(1).step(drain.Publish, "", victim(1)).advanceClock(29 * time.Second)
+	s.in.StopAllAtOnce = true
+	s.setTarget(0).step(drain.Publish, "", victim(0), victim(1)).edgesReport(victim(0), 1, 0).
+		advanceClock(29*time.Second).rereadEdgeList().step(drain.Wait, "1 open on fn-hello-0", victim(0), victim(1)).
+		advanceClock(time.Second).rereadEdgeList().step(drain.Stop, "", victim(0), victim(1))
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+const (
+	// maxDrainTimeout is the longest --timeout that an edge accepts.
+	maxDrainTimeout = 24 * time.Hour
+	// briefWait is how long a command waits for something other than calls before it says so. Most such waits end
+	// within milliseconds.
+	briefWait = time.Second
+)
+
+// drainFlags are the flags that limit how long a command lets running calls delay the stop of a replica.
+type drainFlags struct {
+	timeout time.Duration
+	force   bool
+}
+
+func addDrainFlags(c *cobra.Command) *drainFlags {
+	flags := &drainFlags{}
+	c.Flags().DurationVar(&flags.timeout, "timeout", 0,
+		"how long running calls and open connections may delay the stop of a replica (default: the scaler's drain timeouts)")
+	c.Flags().BoolVar(&flags.force, "force", false, "stop the replicas without waiting for running calls")
+	return flags
+}
+
+// query returns the flags as the query of a request, with its question mark, or "" if neither was given.
+func (f *drainFlags) query(c *cobra.Command) (string, error) {
+	hasTimeout := c.Flags().Changed("timeout")
+	switch {
+	case hasTimeout && f.force:
+		return "", program.UsageErrorf("give either --timeout or --force")
+	case hasTimeout && (f.timeout <= 0 || f.timeout > maxDrainTimeout):
+		return "", program.UsageErrorf("--timeout must be above 0 and at most 24h; use --force not to wait")
+	case hasTimeout || f.force:
+		return "?timeout=" + strconv.FormatFloat(f.timeout.Seconds(), 'f', -1, 64), nil
+	}
+	return "", nil
+}
+
+// drainProgress tells the user what a restart or pause waits for, and what it has cut.
+type drainProgress struct {
+	out          io.Writer
+	startedAt    time.Time
+	wantsTimeout bool // a timeout was sent, and the user has not been told that it is ignored
+
+	waitingFor   string
+	waitingSince time.Time
+	printedWait  string
+	printedCuts  []string
+}
+
+func newDrainProgress(c *cobra.Command, query string) *drainProgress {
+	return &drainProgress{out: c.ErrOrStderr(), startedAt: time.Now(), wantsTimeout: query != ""}
+}
+
+// print writes what is new in the function's latest explanation.
+func (p *drainProgress) print(state *explanation) {
+	for _, cut := range state.Cuts {
+		isOurs := time.Duration(cut.AgoMs)*time.Millisecond <= time.Since(p.startedAt)
+		if isOurs && !slices.Contains(p.printedCuts, cut.Detail) {
+			p.printedCuts = append(p.printedCuts, cut.Detail)
+			fmt.Fprintln(p.out, printable.Escape(cut.Detail))
+		}
+	}
+	text := printable.Escape(strings.Join(state.WaitingFor, ", "))
+	if text != p.waitingFor {
+		p.waitingFor = text
+		p.waitingSince = time.Now()
+	}
+	switch {
+	case text == "" || text == p.printedWait:
+		return
+	case strings.Contains(text, " open on "): // as in "1 open on fib-0 at edge-0"
+		fmt.Fprintln(p.out, "waiting for running calls: "+text)
+	case time.Since(p.waitingSince) >= briefWait:
+		fmt.Fprintln(p.out, "waiting for "+text)
+	default:
+		return
+	}
+	p.printedWait = text
+	if p.wantsTimeout && state.DrainTimeoutSeconds == nil {
+		p.wantsTimeout = false
+		fmt.Fprintln(p.out, "warning: --timeout or --force is not in effect, because the edge or the scaler runs an "+
+			"older release, or the leading scaler has changed")
+	}
+}
