@@ -466,7 +466,7 @@ func (a *App) subscribeAll() (stop func()) {
 			switch {
 			case m.GetEdge() == a.options.Name:
 			case m.GetWithStatus():
-				_ = a.bus.Respond(replySubject, &wire.Attempts{Status: a.processStatus()}) // best effort
+				_ = a.bus.Respond(replySubject, a.statusReply(m.GetFunction())) // best effort
 			default:
 				_ = a.bus.Respond(replySubject, a.recentAttempts.Find(m)) // best effort
 			}

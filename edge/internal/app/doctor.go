@@ -25,5 +25,6 @@ func (a *App) processStatus() *wire.ProcessStatus {
 		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
 		HasTrustedProxies: len(options.AccessRules.TrustedProxies) > 0, UntrustedProxy: a.api.UntrustedProxy(),
 	}
+	status.Wakers = a.functions.Wakers()
 	return status
 }

@@ -163,7 +163,7 @@ func (a *App) buildServers() {
 	api.HandleOperator(httpapi.OperatorRoutes{
 		BusRequest: a.requestOnBus, SubmitOp: a.submitOp, FetchQueueMembers: a.queueClient.Cluster,
 		FetchCoordinationState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
-		MaxReplicas: options.Async.MaxManualReplicas, Log: a.log,
+		MaxReplicas: options.Async.MaxManualReplicas, CollectClients: a.collectClients, Log: a.log,
 		CallReader: httpapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)

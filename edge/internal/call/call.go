@@ -173,6 +173,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 		h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
 		return
 	}
+	info.Function.NoteWakingCall(info.Caller.Addr)
 	acquire := h.Waker.Acquire
 	if policy.hasPreferWait {
 		acquire = h.Waker.AcquireDespiteCrashLoop

@@ -34,6 +34,8 @@ func (h *Handler) ServeTCP(
 		return ErrNoData
 	}
 	defer f.Load().BeginConnection()()
+	client := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr()
+	f.NoteWakingCall(client)
 	lease, _, err := h.Waker.Acquire(ctx, f, caller, timeout)
 	if err != nil {
 		return describeTCPError(err, timeout)

@@ -81,6 +81,9 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		for _, port := range portview.FromGrants(f.Record().GetPorts()) {
 			in.Ports = append(in.Ports, health.FunctionPort{Function: f.Name(), Port: port})
 		}
+		if count := f.Record().GetWakeLoop(); count > 0 {
+			in.WakeLoops = append(in.WakeLoops, health.WakeLoop{Function: f.Name(), Count: count})
+		}
 		switch {
 		case len(f.UsableReplicas()) > 0:
 			in.Ready++

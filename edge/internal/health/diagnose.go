@@ -23,6 +23,7 @@ const (
 	OpenWorkers         Kind = "open-workers"
 	NoAPIKeys           Kind = "no-api-keys"
 	NoTrustedProxy      Kind = "no-trusted-proxy"
+	KeepsWaking         Kind = "wake-loop"
 )
 
 // Program is one of the programs of SlimFaas, as named in messages.
@@ -62,6 +63,8 @@ type Installation struct {
 	Ready, Starting, Asleep int
 	// Ports are the edge ports of all functions.
 	Ports []FunctionPort
+	// WakeLoops are the functions that never stay asleep.
+	WakeLoops []WakeLoop
 }
 
 // Check is the result of one of the checks of `slimfaas doctor`.
@@ -189,6 +192,7 @@ func checkScaler(in *Installation, _ time.Time) Check {
 
 func checkFunctions(in *Installation, _ time.Time) Check {
 	check := Check{Summary: fmt.Sprintf("%d ready, %d starting, %d asleep", in.Ready, in.Starting, in.Asleep)}
+	check.Issues = findWakeLoops(in)
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
 	}

@@ -49,7 +49,9 @@ type OperatorRoutes struct {
 	// CollectAttempts asks all edges for their recent delivery attempts. If it returns an error, the list is
 	// incomplete.
 	CollectAttempts func(context.Context, *wire.AttemptsAsk) ([]*wire.Attempt, error)
-	Log             *slog.Logger
+	// CollectClients asks all edges who last woke the functions in a wake loop, and who holds connections to one function.
+	CollectClients func(ctx context.Context, function string) (wakers, holders []*wire.Client)
+	Log            *slog.Logger
 }
 
 // HandleOperator registers /explain, /debug, /scale, /restart, /pause, /keep-awake, /cluster, /activity and
@@ -97,7 +99,8 @@ func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 	response, err := o.requestExplanation(r.Context(), name)
 	switch {
 	case err == nil && response.GetFound():
-		writeRawJSON(w, a.addStreamWarnings(r.Context(), name, response.GetJson()))
+		explanation := a.addStreamWarnings(r.Context(), name, response.GetJson())
+		writeRawJSON(w, a.addClients(r.Context(), o, name, explanation))
 	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":
 		Refuse(w, validate.Refusal{

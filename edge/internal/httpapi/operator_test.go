@@ -33,6 +33,7 @@ type operatorFixture struct {
 	queueRequest        *wire.AskRequest // the last request forwarded to the queue's leader
 	sendToLeaderErr     error
 	storedRequest       *wire.StoredRequest // returned for /details
+	wakers, holders     []*wire.Client      // returned by CollectClients
 }
 
 // newOperatorFixture extends newFixture with the operator routes, and with the function "limited", which may
@@ -49,6 +50,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 	fx.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
 		&function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
 	fx.api.HandleOperator(httpapi.OperatorRoutes{
+		CollectClients: func(context.Context, string) (_, _ []*wire.Client) { return fx.wakers, fx.holders },
 		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
 				t.Errorf("asked on %s", subject)

@@ -29,15 +29,30 @@ func (a *API) addStreamWarnings(ctx context.Context, name string, explanation []
 	} else if errors.Is(err, queueclient.ErrLeaderTooOld) {
 		added = []string{function.AnnotationSubscribeStream + " has no effect yet: " + streams.ReasonOutdatedQueue}
 	}
-	var fields map[string]json.RawMessage
-	if len(added) == 0 || json.Unmarshal(explanation, &fields) != nil {
+	return appendWarnings(explanation, added...)
+}
+
+// appendWarnings returns the scaler's explanation with more Warnings.
+func appendWarnings(explanation []byte, added ...string) []byte {
+	if len(added) == 0 {
 		return explanation
 	}
-	var warnings []string
-	_ = json.Unmarshal(fields["Warnings"], &warnings)                // an older scaler sends none
-	fields["Warnings"], _ = json.Marshal(append(warnings, added...)) // strings always encode
-	extended, _ := json.Marshal(fields)                              // and so does what was just decoded
-	return extended
+	return editExplanation(explanation, func(fields map[string]json.RawMessage) {
+		var warnings []string
+		_ = json.Unmarshal(fields["Warnings"], &warnings)                // an older scaler sends none
+		fields["Warnings"], _ = json.Marshal(append(warnings, added...)) // strings always encode
+	})
+}
+
+// editExplanation returns the scaler's explanation after edit has changed its fields.
+func editExplanation(explanation []byte, edit func(fields map[string]json.RawMessage)) []byte {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(explanation, &fields) != nil || fields == nil {
+		return explanation
+	}
+	edit(fields)
+	edited, _ := json.Marshal(fields) // all of it is valid JSON
+	return edited
 }
 
 // describeStreamConflicts returns a line for each stream that refuses the named function, or whose retention is not the

@@ -28,6 +28,7 @@ func (a *API) HandleWake(
 		case ok && f.PausedBy() != "":
 			problem.Write(w, PausedProblem(f, info))
 		case ok:
+			f.NoteWakingCall(info.Caller.Addr)
 			startWake(f)
 			if wait > 0 {
 				info.Function = f

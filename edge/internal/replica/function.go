@@ -27,6 +27,7 @@ type Function struct {
 	load              *load.Function
 	snapshot          atomic.Pointer[functionSnapshot]
 	roundRobinCounter atomic.Uint32 // rotates among replicas that are equally loaded
+	lastWakeCall      atomic.Pointer[wakeCall]
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

@@ -23,6 +23,8 @@ type StartHistory struct {
 	crashedReplica    string // the replica that CrashDetail describes
 	hasRecord         bool   // at least one record was applied
 	isStartMeasurable bool   // the current start was seen from its beginning, without a crash
+	isWanted          bool   // the desired replica count is above 0
+	wakes             uint64 // how often isWanted has become true
 }
 
 // StartHistory returns the function's history up to its newest record.
@@ -37,7 +39,11 @@ func isStarting(r *wire.Replica) bool {
 
 // withRecord returns the history updated with a new record.
 func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
-	updated := StartHistory{TypicalStartDuration: h.TypicalStartDuration, hasRecord: true}
+	updated := StartHistory{TypicalStartDuration: h.TypicalStartDuration, hasRecord: true, wakes: h.wakes}
+	updated.isWanted = record.GetWanted() > 0
+	if updated.isWanted && !h.isWanted {
+		updated.wakes++
+	}
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):

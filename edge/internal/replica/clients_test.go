@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
+	t.Parallel()
+	s := NewSet(load.NewTracker())
+	for i, step := range []struct {
+		wanted       int32
+		wakeLoop     uint32
+		caller, want string
+	}{
+		{0, 0, "10.0.0.1", ""},
+		{0, 0, "10.0.0.2", ""},
+		{1, 3, "10.0.0.3", "10.0.0.1"},
+		{0, 3, "", "10.0.0.1"},
+		{1, 4, "", ""}, // woken through another edge
+		{0, 4, "::ffff:10.0.0.4", "10.0.0.4"},
+		{1, 0, "", ""},
+	} {
+		s.Apply(&wire.FunctionRecord{Name: "f", Wanted: step.wanted, WakeLoop: step.wakeLoop}, &function.Specification{})
+		f, _ := s.Get("f")
+		caller, _ := netip.ParseAddr(step.caller)
+		f.NoteWakingCall(caller)
+		got := ""
+		for _, waker := range s.Wakers() {
+			got += waker.GetAddress()
+		}
+		if got != step.want {
+			t.Errorf("step %d: got the waker %q, want %q", i, got, step.want)
+		}
+	}
+}
