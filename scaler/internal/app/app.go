@@ -183,6 +183,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	jobOptions := jobs.Options{
 		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.waker.WakeNow,
 		PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
+		SetDependencies:          a.controller.SetJobDependencies,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
 		ResolveDependencies: func(namespace string, dependsOn []string) []string {
 			return a.workloads.Snapshot().ResolveDependencies(namespace, dependsOn)
@@ -301,13 +302,14 @@ func (a *App) mayBePaused(name, namespace string) bool {
 }
 
 // isFunctionReady reports whether a dependency on the named function is satisfied. An unknown name counts as
-// ready, unless it belongs to workers that have all disconnected.
+// ready, unless it belongs to workers that have all disconnected. A function whose turn in an exclusive group is
+// over is not ready.
 func (a *App) isFunctionReady(name string) bool {
 	function, known := a.workloads.Snapshot().Functions[name]
 	if !known {
 		return !a.workloads.IsDisconnected(name)
 	}
-	return function.RanToCompletion || function.ReadyReplicas() > 0
+	return function.RanToCompletion || (function.ReadyReplicas() > 0 && !a.controller.HoldsBackJobs(name))
 }
 
 // checkReady returns nil once the bus is connected and the orchestrator's state has been read. Otherwise the

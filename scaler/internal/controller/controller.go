@@ -136,6 +136,7 @@ type Controller struct {
 	leaderTasks       chan leaderTask
 	metrics           atomic.Pointer[[]FunctionMetrics]
 	counters          counters
+	jobs              jobDependencies
 }
 
 type counters struct {

@@ -81,8 +81,10 @@ func (t *leaderTerm) reconcile(
 	workloads := t.Workloads.Snapshot()
 	scaleDownBlocker := t.scaleDownBlocker(now, workloads)
 	functions := t.decisionInputs(now, workloads, scaleDownBlocker)
+	t.jobs.addTo(functions)
 	evaluator := decide.NewEvaluator(now, functions)
 	turns := t.planTurns(now, workloads, evaluator, functions, scaleDownBlocker)
+	t.jobs.setTurns(turns)
 	metrics := make([]FunctionMetrics, 0, len(functions))
 	var records []*wire.FunctionRecord
 	// An operator can ask to keep every function awake. The request first wakes functions after their

@@ -96,6 +96,10 @@ type Function struct {
 	// IdleStates has the idle check's state for each replica, in the order of their ordinals. It is empty if the
 	// function has no idle check.
 	IdleStates []ReplicaIdleState
+	// NeededByJob is true if a job run depends on the function, and is in progress or waiting for its dependencies.
+	// RunningJob names a job with such a run in progress, or is empty.
+	NeededByJob bool
+	RunningJob  string
 	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
 	StopsByOrdinal bool
 }

@@ -17,6 +17,10 @@ const GroupSettleTime = 2 * time.Second
 // visible, but may still be stopping. It is the default termination grace period of Kubernetes.
 const removedHolderGrace = 30 * time.Second
 
+// jobStartTime is the shortest turn of a member that a job run waits for. Runs are begun once a second, and none
+// begins after the turn is over.
+const jobStartTime = 3 * time.Second
+
 // Member is the state of a function in an exclusive group. Spec.Group is not nil.
 type Member struct {
 	*Function
@@ -170,6 +174,7 @@ func (p *groupPass) plan(turns map[string]Turn) {
 			}
 		case p.turn.isYielding():
 			t.yieldsTo, t.handover = waiters[0].Name, p.turn.handover
+			t.HoldsBackJobs = t.handover.awaitedJob != "" || t.handover.phase > awaitingIdle
 			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.AwaitingCallback > 0
 		default:
 			t.MayStart, t.repeatsStart = mayStart, m.StartUnconfirmed
@@ -314,6 +319,9 @@ func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt
 	switch {
 	case !p.turn.readyAt.IsZero():
 		reevaluateAt = p.turn.readyAt.Add(holder.Spec.Group.MinStay)
+		if slices.ContainsFunc(p.usersOf(holder), func(f *Function) bool { return f.NeededByJob }) {
+			reevaluateAt = latestTime(reevaluateAt, p.turn.readyAt.Add(jobStartTime))
+		}
 		if hasWork {
 			reevaluateAt = latestTime(reevaluateAt, deadline)
 		}

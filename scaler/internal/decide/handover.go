@@ -12,8 +12,8 @@ type handoverPhase int
 const (
 	// notYielding means that the holder's turn goes on.
 	notYielding handoverPhase = iota
-	// awaitingIdle means that the turn is over, but an idle check of the holder or of a dependent has not passed.
-	// Both still take calls.
+	// awaitingIdle means that the turn is over, but an idle check of the holder or of a dependent has not passed,
+	// or a job run needs one of them. Both still take calls.
 	awaitingIdle
 	// drainingDependents means that new calls to the dependents wait. The holder still takes calls, because the
 	// dependents may need it to finish theirs.
@@ -31,6 +31,7 @@ type handover struct {
 	drainStartedAt  time.Time // when drainingDependents began
 	drainedAt       time.Time // when the dependents' calls ended or timed out, or zero
 	awaited         string    // the function whose calls or idle check the handover waits for, or empty
+	awaitedJob      string    // the job whose run the handover waits for, or empty
 }
 
 // advanceHandover moves a yielding holder through the phases, and returns when time alone may change the phase.
@@ -39,8 +40,14 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 	switch {
 	case !holder.isWanted():
 		h.phase, h.awaited = stoppingHolder, ""
+		h.awaitedJob = ""
 		return time.Time{}
 	case holder.ScaleInFlight && h.phase == stoppingHolder: // it is too late to go back
+		return time.Time{}
+	}
+	h.awaitedJob = p.findRunningJob(holder)
+	if h.awaitedJob != "" {
+		*h = handover{phase: awaitingIdle, awaitedJob: h.awaitedJob, resumedAt: h.resumedAt}
 		return time.Time{}
 	}
 	_, isDependentBusy := p.findUnpassedCheck(dependents, h.drainedAt)
@@ -78,6 +85,18 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 		h.phase = stoppingHolder
 	}
 	return time.Time{}
+}
+
+// findRunningJob returns a job with a run in progress that depends on the holder, directly or not, or "". A holder
+// that fails to start is of no use to the run.
+func (p *groupPass) findRunningJob(holder *Member) (job string) {
+	if holder.ReadyReplicas == 0 && (holder.FailsToStart || holder.isStartOverdue(p.ev.now)) {
+		return ""
+	}
+	for _, f := range p.usersOf(holder) {
+		job = max(job, f.RunningJob) // the order of the dependents varies
+	}
+	return job
 }
 
 // findUnpassedCheck returns the name of a function with a replica that has not passed an idle check begun at or

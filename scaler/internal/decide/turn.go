@@ -21,6 +21,8 @@ type Turn struct {
 	// holder or depends on one. A check that began before IdleCheckAfter must be repeated at once.
 	ChecksIdle     bool
 	IdleCheckAfter time.Time
+	// HoldsBackJobs is true if job runs that depend on the function must not begin before the member's next turn.
+	HoldsBackJobs bool
 
 	group            string   // empty if the function is not a member itself
 	yieldsTo         string   // the member for which it must stop
@@ -48,6 +50,7 @@ func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	if isAbsent || isLeaving {
 		t.awaitedMembers = append(t.awaitedMembers, m.Name)
 	}
+	t.HoldsBackJobs = t.HoldsBackJobs || memberTurn.HoldsBackJobs || isAbsent || isLeaving
 	return t
 }
 
@@ -66,6 +69,13 @@ func (t Turn) Apply(f *Function, d *Decision) {
 	switch {
 	case t.MayStart && (f.ExitedSuccessfully || t.repeatsStart):
 		d.Replicas, d.Kind, d.Reason = 1, ScaleUp, "it is its turn in "+group
+	case t.handover.awaitedJob != "":
+		if d.Replicas > 0 {
+			d.Replicas = min(f.RequestedReplicas, 1)
+			d.Kind = NoChange
+			d.Reason = "a run of job/" + t.handover.awaitedJob + " depends on it"
+			d.WhatWouldChangeIt = "hands over " + group + " to " + t.yieldsTo + " when the runs in progress have ended"
+		}
 	case t.handover.awaited != "" && t.handover.awaited != f.Name:
 		if d.Replicas > 0 {
 			d.Replicas, d.Kind = min(f.RequestedReplicas, 1), NoChange

@@ -43,7 +43,7 @@ type Queue interface {
 	ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error)
 }
 
-// Options configures a Controller. All fields are required except UnavailableReason and
+// Options configures a Controller. All fields are required except SetDependencies, UnavailableReason and
 // NamespacesTrustEachOther.
 type Options struct {
 	Runner orchestrator.Runner // nil if jobs cannot run here; UnavailableReason says why
@@ -56,6 +56,8 @@ type Options struct {
 	CheckDependencies func(functions []string) error
 	// Wake wakes functions. It is called repeatedly for as long as they are needed.
 	Wake func(functions []string)
+	// SetDependencies is told Plan.Dependencies in every pass, before a run begins. It must not block.
+	SetDependencies func(map[string]string)
 	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
 	PublishAddresses  func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
 	UnavailableReason string // message for callers, with a remedy
@@ -74,6 +76,9 @@ type Controller struct {
 
 // New makes a controller.
 func New(o Options) *Controller {
+	if o.SetDependencies == nil {
+		o.SetDependencies = func(map[string]string) {}
+	}
 	return &Controller{Options: o, cache: newOrchestratorCache(), queueChanged: notify.NewSignal()}
 }
 
@@ -117,6 +122,7 @@ func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 		inFlight: map[string]bool{},
 	}
 	defer t.requests.Wait()
+	defer c.SetDependencies(nil)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -209,6 +215,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		records[decoded.Name] = run
 	}
 	plan := NewPlan(input)
+	t.SetDependencies(plan.Dependencies)
 	if err := t.executePlan(ctx, epoch, plan, input, records); err != nil {
 		return 0, err
 	}

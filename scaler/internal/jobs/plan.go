@@ -60,13 +60,15 @@ type Plan struct {
 	FunctionsToWake     []string           // functions that runs depend on
 	WaitReasons         map[string]string  // why each queued run does not begin, by run name
 	ReplanAt            time.Time          // when to plan again even without an event; zero for never
+	// Dependencies maps each of FunctionsToWake to a job whose run has begun or begins now, or to "" if there is none.
+	Dependencies map[string]string
 
 	blockedBy map[string]string // by job: what its first queued run is waiting for
 }
 
 // NewPlan decides what to do with every run. It does not modify in.
 func NewPlan(in PlanInput) Plan {
-	p := Plan{WaitReasons: map[string]string{}}
+	p := Plan{WaitReasons: map[string]string{}, Dependencies: map[string]string{}}
 	slotsUsed, imagesInUse := map[string]int{}, map[string]bool{}
 	p.blockedBy = map[string]string{}
 	inQueue := make(map[string]bool, len(in.Runs))
@@ -81,6 +83,7 @@ func NewPlan(in PlanInput) Plan {
 			imagesInUse[in.imageOf(run)] = true
 		}
 		p.addWakes(run.Spec.DependsOn)
+		p.markInUse(run)
 	}
 	for _, run := range in.Runs {
 		switch {
@@ -177,6 +180,7 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 		}
 		slotsUsed[run.Job]++
 		imagesInUse[image] = true
+		p.markInUse(run)
 		p.ToMarkBegunAndStart = append(p.ToMarkBegunAndStart, run)
 	}
 }
@@ -185,7 +189,15 @@ func (p *Plan) addWakes(functions []string) {
 	for _, function := range functions {
 		if !slices.Contains(p.FunctionsToWake, function) {
 			p.FunctionsToWake = append(p.FunctionsToWake, function)
+			p.Dependencies[function] = ""
 		}
+	}
+}
+
+// markInUse records that a run in progress needs its dependencies. It must follow addWakes.
+func (p *Plan) markInUse(run Run) {
+	for _, function := range run.Spec.DependsOn {
+		p.Dependencies[function] = run.Job
 	}
 }
 

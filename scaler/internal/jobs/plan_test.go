@@ -151,3 +151,21 @@ func TestImageBackoffDoubles(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestPlanTellsDependenciesInUseFromAwaitedOnes(t *testing.T) {
+	t.Parallel()
+	needs := func(functions ...string) job.Run { return job.Run{DependsOn: functions} }
+	plan := NewPlan(PlanInput{
+		Now: now, IsFunctionReady: func(name string) bool { return name != "asleep" },
+		Jobs: map[string]job.Configuration{"next": {NumberParallelJob: 1}, "later": {NumberParallelJob: 1}},
+		Runs: []Run{
+			{Name: "1", Job: "done", HasEnded: true, Spec: needs("unused")},
+			{Name: "2", Job: "now", HasBegun: true, Spec: needs("a")},
+			{Name: "3", Job: "next", Spec: needs("b")},
+			{Name: "4", Job: "later", Spec: needs("a", "asleep")},
+		},
+	})
+	if got, want := fmt.Sprint(plan.Dependencies), "map[a:now asleep: b:next]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
