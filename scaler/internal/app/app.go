@@ -175,9 +175,10 @@ func New(ctx context.Context, options Options) (*App, error) {
 		Bus:         a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, ReadTable: a.queue.PullTable,
 		Log:              options.Log,
 		IdleDrainTimeout: options.IdleDrainTimeout, ManualDrainTimeout: options.ManualDrainTimeout,
-		IdleDrainTimeoutIsExplicit: options.idleDrainIsExplicit,
-		VanishedEdgeGracePeriod:    options.VanishedEdgeGracePeriod,
-		MayHaveQueuedCalls:         mayHaveDemand,
+		IdleDrainTimeoutIsExplicit:   options.idleDrainIsExplicit,
+		ManualDrainTimeoutIsExplicit: options.manualDrainIsExplicit,
+		VanishedEdgeGracePeriod:      options.VanishedEdgeGracePeriod,
+		MayHaveQueuedCalls:           mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{

@@ -49,12 +49,15 @@ type Sleep struct {
 	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"Maximum time that a replica gets to finish its requests before it is stopped. For a pause, a rolling restart or a scale-in by an operator, it also limits open connections. When the autoscaler removes a replica, it limits only WebSockets and other upgraded connections. 0 means no limit."`
 	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long scale-down is suspended for all functions after an edge disappears, because it may still have calls in flight. The wait ends early if the orchestrator confirms that the edge has stopped. 0 disables the wait."`
 
-	idleDrainIsExplicit bool
+	idleDrainIsExplicit, manualDrainIsExplicit bool
 }
 
 // RecordGiven implements settings.Recorder.
 func (s *Sleep) RecordGiven(name string) {
-	if name == "IDLE_DRAIN_TIMEOUT" {
+	switch name {
+	case "IDLE_DRAIN_TIMEOUT":
 		s.idleDrainIsExplicit = true
+	case "DRAIN_TIMEOUT":
+		s.manualDrainIsExplicit = true
 	}
 }

@@ -119,7 +119,9 @@ type Options struct {
 	// says which applies.
 	IdleDrainTimeout           time.Duration
 	IdleDrainTimeoutIsExplicit bool
-	ManualDrainTimeout         time.Duration
+	// ManualDrainTimeoutIsExplicit is true if the user has set ManualDrainTimeout, which then bounds the whole drain.
+	ManualDrainTimeoutIsExplicit bool
+	ManualDrainTimeout           time.Duration
 	// VanishedEdgeGracePeriod is how long nothing scales down after an edge's session expired without a clean
 	// shutdown, because that edge may still have calls in progress.
 	VanishedEdgeGracePeriod time.Duration

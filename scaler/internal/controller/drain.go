@@ -51,8 +51,8 @@ func (t *leaderTerm) advanceDrain(
 		NeedsIdleCheck: st.awaitsIdleChecks(), AwaitsCallbacks: st.awaitsCallbacks(reason),
 		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Limits: t.drainLimits(reason, st.operatorTimeout), LimitsStartAt: st.limitsStartAt(reason),
-		MeanCallDuration: meanCallDuration,
-		LiveEdges:        t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
+		MeanCallDuration: meanCallDuration, HasSessions: f.Spec.SessionAffinity != "",
+		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
 		t.counters.cancelledDrains.Add(1)
@@ -102,6 +102,7 @@ func (st *functionState) drainReason() drain.Reason {
 func (t *leaderTerm) drainLimits(reason drain.Reason, operator *operatorTimeout) drain.Limits {
 	timeouts := drain.Timeouts{
 		Idle: t.IdleDrainTimeout, IdleIsExplicit: t.IdleDrainTimeoutIsExplicit, Manual: t.ManualDrainTimeout,
+		ManualIsExplicit: t.ManualDrainTimeoutIsExplicit,
 	}
 	if operator != nil {
 		timeouts.Operator = &operator.timeout
@@ -170,7 +171,7 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 		return drain.Report{
 			Version:   drain.Version{Epoch: report.GetVersion().GetEpoch(), Seq: report.GetVersion().GetSeq()},
 			OpenCalls: int(report.GetOpen()), Connections: int(report.GetConnections()), HasReported: report != nil,
-			ClosedSilent: int(report.GetClosedSilent()),
+			ClosedSilent: int(report.GetClosedSilent()), Admitted: int(report.GetAdmitted()),
 		}
 	}
 }

@@ -21,6 +21,7 @@ type recordInputs struct {
 	requestedReplicas int
 	draining          []drain.Victim
 	closures          map[drain.Victim]drain.Closure
+	keepsSessions     map[drain.Victim]bool
 	stopNotices       map[drain.Victim]string
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
@@ -55,7 +56,9 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	requestedReplicas := st.currentScale(f).DesiredReplicas
 	draining := st.stoppingReplicas
 	var closures map[drain.Victim]drain.Closure
+	var keepsSessions map[drain.Victim]bool
 	if st.drain != nil {
+		keepsSessions = st.drain.KeepsSessions
 		closures = st.drain.Closures
 		draining = append(slices.Clone(draining), st.drain.Victims...)
 		// An edge repeats its wake request until the record shows that replicas are requested. Draining
@@ -71,6 +74,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
+		keepsSessions: keepsSessions,
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -81,6 +85,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
+		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -98,6 +103,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		if r.GetClosure() == wire.Closure_CLOSURE_ALL { // the agent is stopping it
 			continue
 		}
+		r.KeepsSessions = keepsSessions[victim]
 		switch closures[victim] {
 		case drain.CloseSilent:
 			r.Closure = wire.Closure_CLOSURE_SILENT

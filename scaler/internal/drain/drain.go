@@ -65,6 +65,9 @@ type Drain struct {
 	// Closures has the victims whose connections the edges must close. It is published with them.
 	Closures     map[Victim]Closure
 	closingSince time.Time // when a victim last got CloseAll
+	// KeepsSessions has the victims that still take the requests of their sessions. It is published with them.
+	KeepsSessions   map[Victim]bool
+	sessionsEndedAt map[Victim]time.Time
 	// Cuts lists the work that this step has decided to end.
 	Cuts    []Cut
 	stopped []Victim // victims whose stop has been asked for
@@ -100,6 +103,8 @@ type Input struct {
 	NeedsIdleCheck bool
 	// AwaitsCallbacks is true if async calls that await their callback count as open calls on every victim.
 	AwaitsCallbacks bool
+	// HasSessions is true if the function has session affinity.
+	HasSessions bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
 	ScaleDownBlocker string
 	// Limits say how long to wait for open calls. They count from LimitsStartAt or, if that is zero, from when each
@@ -138,6 +143,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	next := &Drain{
 		StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{},
 		Closures: map[Victim]Closure{}, RequestsEndedAt: map[Victim]time.Time{},
+		KeepsSessions: map[Victim]bool{}, sessionsEndedAt: map[Victim]time.Time{},
 	}
 	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
@@ -163,6 +169,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d != nil && slices.Equal(next.Victims, earlierVictims) {
 		next.PublishedVersion = d.PublishedVersion
 	}
+	next.updateSessions(cmp.Or(d, &Drain{}), in)
 	next.closeEarly(cmp.Or(d, &Drain{}), in)
 	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable

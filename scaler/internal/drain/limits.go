@@ -29,6 +29,8 @@ type Timeouts struct {
 	Idle           time.Duration // SCALER_IDLE_DRAIN_TIMEOUT; zero means no limit
 	IdleIsExplicit bool          // the user has set it
 	Manual         time.Duration // SCALER_DRAIN_TIMEOUT; zero means no limit
+	// ManualIsExplicit is true if the user has set Manual.
+	ManualIsExplicit bool
 	// Operator is the --timeout of a restart or pause, zero for --force, and nil if neither was given.
 	Operator *time.Duration
 }
@@ -67,6 +69,9 @@ func limitOf(timeout time.Duration, setting string) Limit {
 type Limits struct {
 	// Requests applies to requests and async attempts.
 	Requests Limit
+	// Admitted, if not zero, extends Requests for the requests of sessions that a victim has admitted during the drain.
+	// It counts from the last admission.
+	Admitted time.Duration
 	// Connections applies to standing connections, which have no end of their own: upgraded connections, event
 	// streams and TCP connections. Those that remain are closed just before the stop.
 	Connections Limit
@@ -97,6 +102,9 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 		if timeouts.IdleIsExplicit || manual.isShorterThan(idle) {
 			limits.Requests = idle
 		}
+	}
+	if limits.Requests.Setting == settingManual && !timeouts.ManualIsExplicit {
+		limits.Admitted = timeouts.Manual
 	}
 	return limits
 }

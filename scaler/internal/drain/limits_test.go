@@ -21,7 +21,7 @@ func TestLimitsFor(t *testing.T) {
 		explicitIdle = drain.Timeouts{Idle: idle.Timeout, IdleIsExplicit: true, Manual: manual.Timeout}
 		noIdle       = drain.Timeouts{IdleIsExplicit: true, Manual: manual.Timeout}
 		noManual     = drain.Timeouts{Idle: idle.Timeout}
-		shortManual  = drain.Timeouts{Idle: idle.Timeout, Manual: short.Timeout}
+		shortManual  = drain.Timeouts{Idle: idle.Timeout, Manual: short.Timeout, ManualIsExplicit: true}
 		withTimeout  = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout, Operator: &operator.Timeout}
 		withForce    = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout, Operator: &force.Timeout}
 	)
@@ -60,6 +60,9 @@ func TestLimitsFor(t *testing.T) {
 	} {
 		want := drain.Limits{
 			Requests: c.requests, Connections: c.connections, Upgraded: c.upgraded, ClosesSilent: c.closesSilent,
+		}
+		if c.requests == manual {
+			want.Admitted = manual.Timeout
 		}
 		if got := drain.LimitsFor(c.reason, c.timeouts); got != want {
 			t.Errorf("row %d, %s: %+v, want %+v", i, c.reason, got, want)

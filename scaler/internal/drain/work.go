@@ -61,7 +61,12 @@ func (d *Drain) blockingWork(victim Victim, in Input) string {
 			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()
 		case awaitsConnections && report.Connections > 0:
 			return describeOpenCalls(report, victim, edge) + in.Limits.Connections.describeWait()
+		case min(report.Admitted, report.requests()) > 0 && d.awaitsAdmitted(victim, in):
+			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()
 		}
+	}
+	if d.KeepsSessions[victim] { // a report has changed during this step
+		return "the sessions on " + victim.Name
 	}
 	return ""
 }
