@@ -25,6 +25,8 @@ type functionState struct {
 	readySince                     time.Time
 	unreadySince                   time.Time // since when the function has been awake without a ready replica
 	drain                          *drain.Drain
+	wakeLoop                       decide.WakeLoop
+	promptWakes                    int       // the count of wakeLoop in the last pass
 	forcedToSleepAt                time.Time // last pass in which an operator kept it at zero replicas
 	// stoppingReplicas are replicas that were asked to stop and may still exist. They must not be called.
 	stoppingReplicas []drain.Victim
@@ -104,6 +106,7 @@ func (t *leaderTerm) reconcile(
 		t.reportWatchCuts(now, fn, st)
 		nextPassAt = earliestAfter(nextPassAt, st.decision.ReevaluateAt, now)
 		action := t.advanceDrain(now, fn, st, scaleDownBlocker)
+		t.updateWakeLoop(now, fn, st, action)
 		if scaleDownBlocker != "" && st.waitingFor == scaleDownBlocker {
 			nextPassAt = earliestAfter(nextPassAt, now.Add(scaleDownRecheckInterval), now)
 		}

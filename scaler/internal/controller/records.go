@@ -22,6 +22,7 @@ type recordInputs struct {
 	draining          []drain.Victim
 	closures          map[drain.Victim]drain.Closure
 	keepsSessions     map[drain.Victim]bool
+	promptWakes       int
 	stopNotices       map[drain.Victim]string
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
@@ -74,7 +75,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
-		keepsSessions: keepsSessions,
+		keepsSessions: keepsSessions, promptWakes: st.promptWakes,
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -85,7 +86,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
-		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) &&
+		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) && st.lastPublished.promptWakes == inputs.promptWakes &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -117,6 +118,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.GroupHolder = inputs.groupHolder
+	newRecord.WakeLoop = uint32(inputs.promptWakes)
 	newRecord.KeepAwake = inputs.keepAwakeStatus
 	if subject := t.Workloads.PauseKey(f); subject != f.Name {
 		newRecord.PauseSubject = subject
