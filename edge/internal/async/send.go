@@ -124,6 +124,9 @@ func (d *Deliverer) sendRequest(
 		if errors.Is(context.Cause(ctx), errStopped) {
 			return noResponseResult(a, errStopped.Error())
 		}
+		if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
+			return noResponseResult(a, notice)
+		}
 		return noResponseResult(a, message.DescribeError(err, attemptTimeout(grant), "DefaultAsync"))
 	}
 	lease.MarkResponded()

@@ -146,6 +146,9 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 // recordFailure records why there was no response, and reports whether the call may be retried.
 func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
 	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retryPolicy.attemptTimeout, "DefaultPublish")
+	if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
+		d.result.Error = notice
+	}
 	if message.IsDialError(err) {
 		lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		return true

@@ -189,6 +189,8 @@ func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastAct
 	// On the wire, requests that are waiting for a replica are called "parked".
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
 	report.Connections = clampCount(f.connections.Load())
+	report.Standing = clampCount(f.standing.Load())
+	report.Silent = clampCount(f.silent.Load())
 	// Calls and Work hold the number and total duration of sync calls and of deliveries, respectively.
 	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
 	report.Work = encodeWorkCount(&f.deliveryBusyTime, f.tracker)
@@ -252,6 +254,7 @@ func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivity
 	}
 	return r.reportedActivityAt[report.Function] != lastActivityAt || lastReport.InFlight != report.InFlight ||
 		lastReport.Streams != report.Streams || lastReport.Connections != report.Connections ||
+		lastReport.Standing != report.Standing || lastReport.Silent != report.Silent ||
 		lastReport.Parked != report.Parked || lastReport.Deliveries != report.Deliveries ||
 		!slices.Equal(lastReport.Refusing, report.Refusing) ||
 		!slices.Equal(lastReport.Unreachable, report.Unreachable) ||

@@ -122,6 +122,8 @@ type Function struct {
 	activeCount      atomic.Int64
 	syncCalls        atomic.Int64 // open sync calls and streams, except NonWaking calls and idle streams
 	streams          atomic.Int64 // sync calls whose response has begun but not ended
+	standing         atomic.Int64 // streams that are standing connections
+	silent           atomic.Int64 // standing connections on which nothing is being sent
 	pending          atomic.Int64 // requests waiting for a replica
 	deliveries       atomic.Int64 // open async attempts and event calls
 	connections      atomic.Int64 // open connections to TCP ports, whether pending, active or idle
@@ -184,12 +186,15 @@ func (f *Function) Connections() int64 { return f.connections.Load() }
 // NonWaking calls and idle streams are not counted.
 type Counts struct {
 	SyncCalls, Streams, Pending, Deliveries int64
+	// Standing counts the standing connections among Streams, and Silent the silent ones among those.
+	Standing, Silent int64
 }
 
 // Counts returns the current counts.
 func (f *Function) Counts() Counts {
 	return Counts{
 		SyncCalls: f.syncCalls.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load(),
+		Standing: f.standing.Load(), Silent: f.silent.Load(),
 	}
 }
 
@@ -270,6 +275,8 @@ type Call struct {
 	replica  *Replica
 	kind     Kind
 	isStream bool
+	// isStanding and isSilent are the states that MarkStanding has recorded.
+	isStanding, isSilent bool
 }
 
 // MarkStreaming records that the response header was sent, or the connection upgraded, and the body is still
@@ -282,6 +289,29 @@ func (c *Call) MarkStreaming() {
 	c.function.streams.Add(1)
 }
 
+// MarkStanding records that a stream is a standing connection, and whether it is silent. It still keeps the function
+// awake.
+func (c *Call) MarkStanding(isSilent bool) {
+	isUnchanged := c.isStanding && c.isSilent == isSilent
+	if c.function == nil || !c.isStream || c.kind != Sync || isUnchanged {
+		return
+	}
+	c.countStanding(-1)
+	c.isStanding = true
+	c.isSilent = isSilent
+	c.countStanding(1)
+}
+
+// countStanding adds delta to those counts of standing connections that include the call.
+func (c *Call) countStanding(delta int64) {
+	if c.isStanding {
+		c.function.standing.Add(delta)
+	}
+	if c.isSilent {
+		c.function.silent.Add(delta)
+	}
+}
+
 // MarkIdle stops counting a stream as activity of the function, until MarkActive. It still counts on its
 // replica.
 func (c *Call) MarkIdle() {
@@ -290,6 +320,7 @@ func (c *Call) MarkIdle() {
 	}
 	c.kind = NonWaking
 	c.function.streams.Add(-1)
+	c.countStanding(-1)
 	c.function.syncCalls.Add(-1)
 	c.function.syncBusyTime.endCall(c.function.tracker.nowMicros())
 	c.function.decActive()
@@ -302,6 +333,7 @@ func (c *Call) MarkActive() {
 	}
 	c.kind = Sync
 	c.function.streams.Add(1)
+	c.countStanding(1)
 	c.function.syncCalls.Add(1)
 	c.function.syncBusyTime.beginCall(c.function.tracker.nowMicros())
 	c.function.incActive()
@@ -313,10 +345,11 @@ func (c *Call) End() {
 		return
 	}
 	f, r := c.function, c.replica
-	c.function, c.replica = nil, nil
 	if c.isStream && c.kind == Sync {
 		f.streams.Add(-1)
+		c.countStanding(-1)
 	}
+	c.function, c.replica = nil, nil
 	switch c.kind {
 	case NonWaking:
 	case Delivery:

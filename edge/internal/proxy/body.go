@@ -42,7 +42,7 @@ func (b *requestBodyReader) Read(p []byte) (int, error) {
 	x.bodyRateGuard.endRead()
 	x.bodyBytesRead.Add(int64(n))
 	x.lastBodyReadAt.Store(time.Now().UnixNano())
-	x.idleMonitor.recordActivity()
+	x.recordActivity()
 	switch {
 	case errors.Is(err, io.EOF):
 		for name := range x.trailer {

@@ -102,23 +102,24 @@ type exchange struct {
 	// reusePolicy also tracks retries: with ReuseAny the request may be retried, and with ReuseNever it is
 	// being retried.
 	reusePolicy        upstream.ReusePolicy
-	idleMonitor        *streamIdleMonitor       // nil if the stream always counts as load
-	refusingReplicas   []string                 // incarnation keys of replicas that refused the connection
-	waitedForReplica   bool                     // the header timeout must restart after connecting
-	dialTimeoutCount   int                      // consecutive dial timeouts on the current replica
-	callerIdleTimeout  time.Duration            // see Forwarder.CallerIdleTimeout; function.Never disables it
-	inbound            *http.Request            // the caller's request
-	trailer            http.Header              // request trailers to forward; see declaredTrailers
-	disconnectWatch    serve.Watch              // detects a caller's disconnect, where possible
-	writer             deadlineWriter           // used for HTTP/1 callers only
-	inlineBody         []byte                   // a fully buffered request body, sent with the header
-	body               io.ReadCloser            // a streamed request body, or nil
-	controller         *http.ResponseController // nil without a body
-	cancel             context.CancelCauseFunc  // nil for a non-gRPC call without a streamed body
-	waitsForGRPCHeader bool                     // the header timeout ends when the replica accepts the call
-	replay             *replayBody              // nil unless the call is gRPC
-	headerTimer        *time.Timer              // header timeout; nil when cancel is nil
-	headerWaitEnded    atomic.Bool              // set by the response header or its timeout, whichever is first
+	connection         atomic.Pointer[replica.Connection] // nil unless the response is being tracked
+	subpath            string                             // Call.Path as the caller sent it
+	refusingReplicas   []string                           // incarnation keys of replicas that refused the connection
+	waitedForReplica   bool                               // the header timeout must restart after connecting
+	dialTimeoutCount   int                                // consecutive dial timeouts on the current replica
+	callerIdleTimeout  time.Duration                      // see Forwarder.CallerIdleTimeout; function.Never disables it
+	inbound            *http.Request                      // the caller's request
+	trailer            http.Header                        // request trailers to forward; see declaredTrailers
+	disconnectWatch    serve.Watch                        // detects a caller's disconnect, where possible
+	writer             deadlineWriter                     // used for HTTP/1 callers only
+	inlineBody         []byte                             // a fully buffered request body, sent with the header
+	body               io.ReadCloser                      // a streamed request body, or nil
+	controller         *http.ResponseController           // nil without a body
+	cancel             context.CancelCauseFunc            // nil for a non-gRPC call without a streamed body
+	waitsForGRPCHeader bool                               // the header timeout ends when the replica accepts the call
+	replay             *replayBody                        // nil unless the call is gRPC
+	headerTimer        *time.Timer                        // header timeout; nil when cancel is nil
+	headerWaitEnded    atomic.Bool                        // set by the response header or its timeout, whichever is first
 	bodyBytesRead      atomic.Int64
 	lastBodyReadAt     atomic.Int64                      // Unix nanoseconds
 	bodyReadBlocked    atomic.Bool                       // a read is waiting for the caller
@@ -140,14 +141,7 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 	x := &exchange{Call: c, lease: c.InitialLease, inbound: r, respHeader: w.Header()}
 	x.initHeaderRewriting(r)
 	x.callerIdleTimeout = f.IdleTimeoutFor(x.lease.Function)
-	if c.StreamIdleTimeout > 0 {
-		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdleTimeout}
-		w = &activityWriter{w, x.idleMonitor}
-	}
-	defer func() {
-		x.idleMonitor.stop()
-		x.lease.End()
-	}()
+	defer func() { x.lease.End() }()
 	x.inlineBody = http1.BodyOf(r)
 	if x.inlineBody == nil && r.ContentLength != 0 {
 		x.body, x.controller = r.Body, http.NewResponseController(w)
@@ -209,6 +203,7 @@ func (x *exchange) recordTruncation(err error) {
 func (x *exchange) initHeaderRewriting(r *http.Request) {
 	function := x.lease.Function
 	spec := function.Spec()
+	x.subpath = x.Path
 	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
 	x.inboundHeaderInfo = header.Request{
@@ -277,7 +272,6 @@ func (x *exchange) processResponseHeader(respHeader http.Header) error {
 	x.bodyRateGuard.stop()
 	x.lease.MarkResponded()
 	x.lease.MarkStreaming()
-	x.idleMonitor.start(x.lease)
 	for name := range respHeader {
 		if header.IsReserved(name) || name == "Alt-Svc" {
 			delete(respHeader, name)

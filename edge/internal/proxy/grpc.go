@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
@@ -57,9 +58,10 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 		writeTrailersOnly(w, resp)
 		return
 	}
+	x.track(replica.Response, nil) // a gRPC call is a request, however long it lasts
 	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
 	// read.
-	err = f.relayResponse(w, resp, func() int { return 0 })
+	err = f.relayResponse(w, x, resp, func() int { return 0 })
 	switch {
 	case err == nil:
 	case isGRPCResponse && errors.Is(err, errResponseTruncated) && r.Context().Err() == nil:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
@@ -82,16 +81,15 @@ func (f *Forwarder) attemptRequest(
 		if !finishUpload() {
 			panic(http.ErrAbortHandler) // the rest of the body would be parsed as the new protocol
 		}
-		ctx, untrack := x.lease.TrackConnection(ctx, replica.Upgraded)
-		defer untrack()
-		runTunnel(ctx, w, resp, conn, x.idleMonitor)
+		x.runTunnel(ctx, w, resp, conn)
 		return false
 	}
 	relayRequiredUpgrade(w, r, resp)
-	if err := f.relayResponse(w, resp, conn.Buffered); err != nil {
+	isIntact, err := f.relayAndTrack(w, x, resp, conn)
+	if err != nil {
 		x.abortResponse(err)
 	}
-	reusable = finishUpload()
+	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.
 		serve.MarkDetachable(r)

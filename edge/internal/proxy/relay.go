@@ -12,12 +12,14 @@ import (
 
 // relayResponse streams a response and its trailers to the caller. It flushes whenever bufferedBytes reports
 // that no more bytes from the function are waiting.
-func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, bufferedBytes func() int) error {
+func (f *Forwarder) relayResponse(
+	w http.ResponseWriter, x *exchange, resp *http.Response, bufferedBytes func() int,
+) error {
 	declaredTrailerCount := len(resp.Trailer)
 	if bodyWritten, err := writeHeaderAndBufferedBody(w, resp); bodyWritten {
 		return err
 	}
-	if err := f.relayBody(w, resp, bufferedBytes); err != nil {
+	if err := f.relayBody(w, x, resp, bufferedBytes); err != nil {
 		return err
 	}
 	if len(resp.Trailer) == 0 {
@@ -96,7 +98,7 @@ func relayRequiredUpgrade(w http.ResponseWriter, r *http.Request, resp *http.Res
 	}
 }
 
-func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, bufferedBytes func() int) error {
+func (f *Forwarder) relayBody(w http.ResponseWriter, x *exchange, resp *http.Response, bufferedBytes func() int) error {
 	if bufferedBytes() == 0 {
 		if err := flush(w); err != nil {
 			return err
@@ -108,6 +110,7 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, buffer
 	for remainingBytes := resp.ContentLength; ; {
 		n, err := resp.Body.Read(buffer)
 		if n > 0 {
+			x.recordActivity()
 			if remainingBytes > 0 {
 				remainingBytes -= int64(n)
 			}

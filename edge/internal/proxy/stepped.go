@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
@@ -40,7 +41,11 @@ func (x *exchange) qualifiesForEventLoop(resp *http.Response) bool {
 type CallCodec struct {
 	// Response describes the response so far. It is valid after BeginResponse has succeeded.
 	Response ResponseInfo
+	// OnMustClose is called from any goroutine when MustClose has become true. Set it before BeginResponse.
+	OnMustClose func()
 
+	kind           responseKind
+	isTracked      bool // the response has not arrived in one piece
 	exchange       exchange
 	yieldFields    func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
 	encoder        upstream.Encoder
@@ -145,6 +150,8 @@ func (s *CallCodec) AppendRequest(b []byte, r *http.Request, c *Call) (_ []byte,
 func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize int, ok bool) {
 	x, last := &s.exchange, &s.lastHeader
 	x.rewriter.ReplicaAddr = x.lease.Address
+	s.kind = responseKind{connection: replica.Response} // as for every header that is reused
+	s.isTracked = false
 	inputs := translationInputs{x.rewriter, now.Unix(), x.inbound.ProtoMinor, x.inbound.Close}
 	if len(last.received) > 0 && bytes.HasPrefix(received, last.received) && last.inputs == inputs &&
 		x.OnResponse == nil && maps.EqualFunc(last.edgeHeader, x.respHeader, slices.Equal) {
@@ -159,6 +166,7 @@ func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize in
 		return headerSize, false
 	}
 	upstream.ScanHeader(received).Restore(resp.Header)
+	s.kind = x.classifyResponse(resp)
 	s.Response = ResponseInfo{Status: resp.StatusCode, CanReuseReplicaConn: !resp.Close}
 	s.remainingBytes, s.chunks, last.received = resp.ContentLength, upstream.ChunkDecoder{}, last.received[:0]
 	clear(last.edgeHeader)
@@ -241,16 +249,30 @@ func (s *CallCodec) decodeBody(received []byte) (payload []byte, err error) {
 	return payload, err
 }
 
-// recordStreamActivity applies Call.StreamIdleTimeout to a response that did not arrive in one piece.
+// recordStreamActivity watches the traffic of a response that did not arrive in one piece.
 func (s *CallCodec) recordStreamActivity(hasPayload bool) {
-	x := &s.exchange
 	switch {
-	case x.idleMonitor == nil && x.StreamIdleTimeout > 0:
-		x.idleMonitor = &streamIdleMonitor{idleTimeout: x.StreamIdleTimeout}
-		x.idleMonitor.start(x.lease)
+	case !s.isTracked:
+		s.isTracked = true
+		s.exchange.track(s.kind.connection, s.OnMustClose)
 	case hasPayload:
-		x.idleMonitor.recordActivity()
+		s.exchange.recordActivity()
 	}
+}
+
+// MustClose reports whether the response is an event stream that must end now, because its replica is about to stop.
+func (s *CallCodec) MustClose() bool { return s.exchange.connection.Load().MustClose() }
+
+// AppendEnd completes an event stream that the replica has not ended, like AppendBody. If ok is false, the response
+// must be aborted instead.
+func (s *CallCodec) AppendEnd(b []byte) (_ []byte, output Output, ok bool) {
+	if !s.kind.endsCleanly {
+		return b, output, false
+	}
+	s.Response.IsComplete = true
+	s.Response.CanReuseReplicaConn = false
+	b, output = s.appendChunk(b, nil)
+	return b, output, true
 }
 
 // MarkTruncated records that the replica has cut the response short. That counts as a failure of the function,
@@ -262,7 +284,4 @@ func (s *CallCodec) MarkTruncated() {
 }
 
 // EndCall ends the lease of a call whose response has begun.
-func (s *CallCodec) EndCall() {
-	s.exchange.idleMonitor.stop()
-	s.exchange.lease.End()
-}
+func (s *CallCodec) EndCall() { s.exchange.lease.End() }

@@ -29,14 +29,9 @@ func (f *Forwarder) ServeTCP(ctx context.Context, callerConn *net.TCPConn, c *Ca
 		}
 	}
 	x.lease.MarkTCPEstablished()
-	if c.StreamIdleTimeout > 0 {
-		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdleTimeout}
-	}
-	x.idleMonitor.start(x.lease)
-	defer x.idleMonitor.stop()
-	ctx, untrack := x.lease.TrackConnection(ctx, replica.TCP)
-	defer untrack()
-	tcprelay.Run(ctx, callerConn, replicaConn, x.idleMonitor.recordActivity)
+	ctx, release := x.trackRelay(ctx, replica.TCP)
+	defer release()
+	tcprelay.Run(ctx, callerConn, replicaConn, x.recordActivity)
 	return nil
 }
 

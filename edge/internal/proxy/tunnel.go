@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
 // upgradeProtocols returns the protocols the request's connection may be switched to, in the caller's
@@ -23,11 +24,15 @@ func upgradeProtocols(r *http.Request) string {
 }
 
 // runTunnel copies bytes in both directions after the function has switched protocols, until both sides have
-// finished, either fails, or ctx is canceled.
-func runTunnel(
-	ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange,
-	idleMonitor *streamIdleMonitor,
-) {
+// finished, either fails, ctx is canceled, or the replica is about to stop.
+func (x *exchange) runTunnel(ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange) {
+	kind, run := replica.Upgraded, tcprelay.RunTunnel
+	if strings.EqualFold(resp.Header.Get("Upgrade"), "websocket") {
+		kind = replica.WebSocket
+		run = tcprelay.RunWebSocket
+	}
+	ctx, release := x.trackRelay(ctx, kind)
+	defer release()
 	var handshake bytes.Buffer
 	handshake.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	outHeader := w.Header()
@@ -47,7 +52,7 @@ func runTunnel(
 	defer functionConn.Close()
 	handshake.Write(earlyFunctionBytes)
 	earlyCallerBytes := releaseBuffers(callerBuffer, callerConn)
-	tcprelay.RunTunnel(ctx, callerConn, functionConn, handshake.Bytes(), earlyCallerBytes, idleMonitor.recordActivity)
+	run(ctx, callerConn, functionConn, handshake.Bytes(), earlyCallerBytes, x.recordActivity)
 }
 
 // releaseBuffers returns the bytes that the caller sent before the upgrade was confirmed, and shrinks the buffers

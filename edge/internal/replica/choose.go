@@ -32,6 +32,7 @@ type Lease struct {
 	*Replica
 	Function          *Function
 	countedCall       load.Call
+	connection        *Connection // nil unless TrackConnection watches the call
 	slots             heldSlots
 	holdsDialPermit   bool // counted by the replica's dialLimiter
 	usesSecondaryPort bool // see UsePort
@@ -332,16 +333,13 @@ func (l *Lease) IsShuttingDown() bool {
 // MarkStreaming records that the response header was sent or the connection was upgraded.
 func (l *Lease) MarkStreaming() { l.countedCall.MarkStreaming() }
 
-// MarkIdle stops a silent stream from keeping the function awake, until MarkActive. It must not be called
-// concurrently with End.
-func (l *Lease) MarkIdle() { l.countedCall.MarkIdle() }
-
-// MarkActive undoes MarkIdle.
-func (l *Lease) MarkActive() { l.countedCall.MarkActive() }
-
 // End releases the lease. Only the first call changes the load counts.
 func (l *Lease) End() {
-	l.endCall()
+	if l.connection != nil {
+		l.connection.end()
+	} else {
+		l.endCall()
+	}
 	slots := l.slots
 	l.slots = heldSlots{}
 	l.Function.releaseSlots(l.state, slots)

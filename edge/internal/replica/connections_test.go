@@ -1,61 +1,184 @@
 package replica_test
 
 import (
-	"context"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// drainFixture is a function with two replicas, of which the first is drained.
+type drainFixture struct {
+	t   *testing.T
+	set *replica.Set
+	f   *replica.Function
+	seq uint64
+}
+
+func newDrainFixture(t *testing.T) *drainFixture {
+	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
+	return &drainFixture{t: t, set: s, f: f, seq: 1}
+}
+
+func (fx *drainFixture) apply(state wire.ReplicaState, closure wire.Closure) {
+	r := newReplica(1, state)
+	r.Closure = closure
+	fx.seq++
+	fx.set.Apply(newRecord(1, fx.seq, r, newReplica(2, ready)), defaultSpec())
+}
+
+func (fx *drainFixture) lease(name string) *replica.Lease {
+	l, ok := fx.f.TryLeaseNamedReplica(name, load.Sync)
+	if !ok {
+		fx.t.Fatal("no replica")
+	}
+	l.MarkStreaming()
+	fx.t.Cleanup(l.End)
+	return l
+}
+
+func (fx *drainFixture) open(kind replica.ConnectionKind, idleTimeout time.Duration) *replica.Connection {
+	return fx.lease("fn-fib-1").TrackConnection(kind, idleTimeout, func() {})
+}
+
+func (fx *drainFixture) wait(d time.Duration) {
+	notify.Sleep(fx.t.Context(), d)
+	synctest.Wait()
+}
+
+func (fx *drainFixture) expectClosed(what string, c *replica.Connection, want bool) {
+	fx.t.Helper()
+	if c.MustClose() != want {
+		fx.t.Errorf("%s is closed: %t, want %t", what, !want, want)
+	}
+}
+
+func (fx *drainFixture) expectReport(open, connections, closedSilent uint32) {
+	fx.t.Helper()
+	got := fx.f.DrainingReplicas()[0]
+	if got.GetOpen() != open || got.GetConnections() != connections || got.GetClosedSilent() != closedSilent {
+		fx.t.Errorf("report %v, want %d open, %d connections and %d closed", got, open, connections, closedSilent)
+	}
+}
+
 func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 	t.Parallel()
-	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-	seq := uint64(1)
-	apply := func(state wire.ReplicaState, closure wire.Closure) {
-		r := newReplica(1, state)
-		r.Closure = closure
-		seq++
-		s.Apply(newRecord(1, seq, r, newReplica(2, ready)), defaultSpec())
+	for closure, covered := range map[wire.Closure][]replica.ConnectionKind{
+		wire.Closure_CLOSURE_UNSPECIFIED: nil,
+		wire.Closure_CLOSURE_SILENT:      {replica.EventStream, replica.WebSocket},
+		wire.Closure_CLOSURE_UPGRADED:    {replica.WebSocket, replica.Upgraded},
+		wire.Closure_CLOSURE_ALL:         {replica.EventStream, replica.WebSocket, replica.Upgraded, replica.TCP},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fx := newDrainFixture(t)
+			connections := map[replica.ConnectionKind]*replica.Connection{}
+			for kind := range replica.TCP + 1 {
+				connections[kind] = fx.open(kind, 0)
+			}
+			other := fx.lease("fn-fib-2").TrackConnection(replica.WebSocket, 0, func() {})
+			fx.apply(draining, closure)
+			fx.wait(time.Minute)
+			for kind, c := range connections {
+				if c.MustClose() != slices.Contains(covered, kind) {
+					t.Errorf("%s: kind %d is closed: %t", closure, kind, c.MustClose())
+				}
+			}
+			fx.expectClosed("a WebSocket to another replica", other, false)
+		})
 	}
-	lease := func(name string) *replica.Lease {
-		l, ok := f.TryLeaseNamedReplica(name, load.Sync)
-		if !ok {
-			t.Fatal("no replica")
-		}
-		return l
-	}
-	expectClosed := func(what string, ctx context.Context, want bool) {
-		t.Helper()
-		if isClosed := ctx.Err() != nil; isClosed != want {
-			t.Errorf("%s is closed: %t, want %t", what, isClosed, want)
-		}
-	}
-	upgraded, untrack := lease("fn-fib-1").TrackConnection(t.Context(), replica.Upgraded)
-	tcp, _ := lease("fn-fib-1").TrackConnection(t.Context(), replica.TCP)
-	other, _ := lease("fn-fib-2").TrackConnection(t.Context(), replica.Upgraded)
-	inHandshake := lease("fn-fib-1")
+}
 
-	apply(draining, wire.Closure_CLOSURE_UNSPECIFIED)
-	expectClosed("a WebSocket at the start of a drain", upgraded, false)
-	apply(draining, wire.Closure_CLOSURE_UPGRADED)
-	expectClosed("a WebSocket", upgraded, true)
-	expectClosed("a TCP connection", tcp, false)
-	if got := f.DrainingReplicas()[0].GetConnections(); got != 2 {
-		t.Errorf("%d connections are reported before one has finished closing, want 2", got)
+func TestClosureAppliesWhileItIsInEffect(t *testing.T) {
+	t.Parallel()
+	fx := newDrainFixture(t)
+	first, inHandshake := fx.lease("fn-fib-1"), fx.lease("fn-fib-1")
+	closeCount := 0
+	first.TrackConnection(replica.WebSocket, 0, func() { closeCount++ })
+	fx.apply(draining, wire.Closure_CLOSURE_UPGRADED)
+	fx.apply(draining, wire.Closure_CLOSURE_ALL)
+	if closeCount != 1 {
+		t.Errorf("closed %d times", closeCount)
 	}
-	untrack()
-	if got := f.DrainingReplicas()[0].GetConnections(); got != 1 {
-		t.Errorf("%d connections are reported, want 1", got)
-	}
-	late, _ := inHandshake.TrackConnection(t.Context(), replica.Upgraded)
-	expectClosed("a WebSocket whose handshake ended late", late, true)
-	apply(draining, wire.Closure_CLOSURE_ALL)
-	expectClosed("a TCP connection", tcp, true)
-	expectClosed("a WebSocket to another replica", other, false)
+	fx.expectReport(2, 1, 0) // until it has finished closing
+	first.End()
+	fx.expectReport(1, 0, 0)
+	fx.expectClosed("a WebSocket whose handshake ended late", inHandshake.TrackConnection(replica.WebSocket, 0, func() {}), true)
+	fx.apply(ready, wire.Closure_CLOSURE_UNSPECIFIED)
+	fx.expectClosed("a WebSocket after the drain was cancelled", fx.open(replica.WebSocket, 0), false)
+}
 
-	apply(ready, wire.Closure_CLOSURE_UNSPECIFIED)
-	renewed, _ := lease("fn-fib-1").TrackConnection(t.Context(), replica.Upgraded)
-	expectClosed("a WebSocket after the drain was cancelled", renewed, false)
+func TestSilenceCountsFromTheClosureAndTheLastByte(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newDrainFixture(t)
+		silent, inUse := fx.open(replica.WebSocket, 0), fx.open(replica.EventStream, 0)
+		withTimeout := fx.open(replica.WebSocket, 20*time.Second)
+		fx.wait(time.Hour)
+		fx.apply(draining, wire.Closure_CLOSURE_SILENT)
+		fx.wait(4 * time.Second)
+		fx.expectClosed("a WebSocket after 4 s", silent, false)
+		inUse.RecordActivity()
+		fx.wait(time.Second)
+		fx.expectClosed("a WebSocket after 5 s", silent, true)
+		fx.wait(3 * time.Second)
+		fx.expectClosed("an event stream 4 s after its last byte", inUse, false)
+		fx.wait(time.Second)
+		fx.expectClosed("an event stream 5 s after its last byte", inUse, true)
+		fx.wait(10 * time.Second)
+		fx.expectClosed("a WebSocket within StreamIdleTimeout", withTimeout, false)
+		fx.wait(time.Second)
+		fx.expectClosed("a WebSocket after StreamIdleTimeout", withTimeout, true)
+		fx.expectReport(3, 3, 3)
+	})
+}
+
+func TestStreamedResponseIsAnEventStreamWhileIdle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newDrainFixture(t)
+		streamed, grpc := fx.open(replica.StreamedResponse, time.Minute), fx.open(replica.Response, time.Minute)
+		fx.apply(draining, wire.Closure_CLOSURE_UNSPECIFIED)
+		fx.expectReport(2, 0, 0)
+		fx.wait(time.Minute)
+		fx.expectReport(2, 1, 0)
+		streamed.RecordActivity()
+		fx.expectReport(2, 0, 0)
+		fx.apply(draining, wire.Closure_CLOSURE_ALL)
+		fx.expectClosed("a response that flows", streamed, false)
+		fx.wait(time.Minute)
+		fx.expectClosed("an idle response", streamed, true)
+		fx.expectClosed("an idle gRPC call", grpc, false)
+	})
+}
+
+func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newDrainFixture(t)
+		expectCounts := func(calls, standing, silent int64) {
+			t.Helper()
+			want := load.Counts{SyncCalls: calls, Streams: calls, Standing: standing, Silent: silent}
+			if got := fx.f.Load().Counts(); got != want {
+				t.Errorf("%+v, want %+v", got, want)
+			}
+		}
+		lease := fx.lease("fn-fib-1")
+		socket := lease.TrackConnection(replica.WebSocket, 0, func() {})
+		tcp := fx.open(replica.TCP, time.Minute)
+		expectCounts(2, 2, 0)
+		fx.wait(5 * time.Second)
+		expectCounts(2, 2, 1)
+		socket.RecordActivity()
+		expectCounts(2, 2, 0)
+		fx.wait(time.Minute)
+		expectCounts(1, 1, 1)
+		tcp.RecordActivity()
+		lease.End()
+		expectCounts(1, 1, 0)
+	})
 }

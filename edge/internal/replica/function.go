@@ -109,11 +109,10 @@ func (f *Function) DrainingReplicas() []*wire.DrainReport {
 	var reports []*wire.DrainReport
 	for _, r := range snapshot.replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_DRAINING {
-			open, admitted := r.state.countCalls()
-			reports = append(reports, &wire.DrainReport{
-				Replica: r.Name, Version: snapshot.record.GetVersion(), Open: open, Admitted: admitted,
-				Connections: uint32(r.state.connections.count()),
-			})
+			report := r.state.drainReport()
+			report.Replica = r.Name
+			report.Version = snapshot.record.GetVersion()
+			reports = append(reports, report)
 		}
 	}
 	return reports
@@ -283,7 +282,8 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 			state.inRecord = true
 		}
 		f.updateRoutingMode(state, r, isColdStart)
-		state.connections.applyClosure(r.GetClosure())
+		state.connections.applyRecord(r)
+		state.keepStopNotice(r)
 		newSnapshot.replicas = append(newSnapshot.replicas, entry)
 	}
 	for _, r := range rec.GetReplicas() {

@@ -43,6 +43,7 @@ type replicaState struct {
 	dialLimiter          dialLimiter
 	connections          connectionSet
 	admitted             admittedCalls
+	stopNotice           atomic.Pointer[string] // see Lease.StopNotice
 	routingMode          atomic.Int32
 	passedStartupProbe   atomic.Bool
 	passedReadinessProbe atomic.Bool  // as run by this edge

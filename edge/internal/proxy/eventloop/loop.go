@@ -56,6 +56,9 @@ type loop struct {
 	incomingListener *listener     // likewise
 	usage            utilization
 	completedCalls   atomic.Uint64
+	// onMustClose sets hasStreamsToEnd and wakes the loop. It is bound once, so that a call does not allocate it.
+	onMustClose     func()
+	hasStreamsToEnd atomic.Bool
 
 	// connsByFD maps a caller's descriptor, and during an exchange also the replica's, to the caller's
 	// connection.
@@ -73,7 +76,13 @@ type loop struct {
 }
 
 func newLoop(loops *Loops, p *poller) *loop {
-	return &loop{Loops: loops, poller: p, readBuf: make([]byte, readBufferSize)}
+	l := &loop{Loops: loops, poller: p, readBuf: make([]byte, readBufferSize)}
+	l.onMustClose = func() {
+		if !l.hasStreamsToEnd.Swap(true) {
+			p.wake()
+		}
+	}
+	return l
 }
 
 func (l *loop) run() {
@@ -105,6 +114,9 @@ func (l *loop) run() {
 		}
 		if woken {
 			l.registerIncoming()
+		}
+		if woken && l.hasStreamsToEnd.Swap(false) {
+			l.endEventStreams()
 		}
 		l.flushSendQueue()
 		if l.now.Sub(lastExpiryCheckAt) >= deadlineCheckInterval {

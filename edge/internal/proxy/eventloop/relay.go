@@ -76,6 +76,7 @@ func (l *loop) readResponse(c *callerConn) {
 // read from the replica.
 func (l *loop) relayHeader(c *callerConn, received []byte) (inProgress bool) {
 	x := c.exchange
+	x.codec.OnMustClose = l.onMustClose
 	headerSize, ok := x.codec.BeginResponse(received, l.now)
 	if ok {
 		x.phase, x.rawResponse = relayingBody, nil
@@ -105,11 +106,17 @@ func (l *loop) relayBody(c *callerConn, received []byte) (inProgress bool) {
 		l.abortTruncated(c)
 		return false
 	}
+	return l.sendBody(c, &output)
+}
+
+// sendBody sends the caller the next part of the response, and reports whether more is to come from the replica.
+func (l *loop) sendBody(c *callerConn, output *proxy.Output) (inProgress bool) {
+	x := c.exchange
 	if x.codec.Response.IsComplete {
 		x.phase, x.callerLeft = flushing, false
 		l.endCall(x, true)
 	}
-	if !l.writeOutput(c, &output) {
+	if !l.writeOutput(c, output) {
 		l.closeConn(c)
 		return false
 	}
@@ -201,6 +208,30 @@ func (l *loop) checkCallerLeft(c *callerConn) {
 	if n, _ := peek(c.FD); n <= 0 {
 		x.callerLeft = true
 		l.setDeadline(c, l.now.Add(halfCloseTimeout))
+	}
+}
+
+// endEventStreams ends the event streams whose replica is about to stop.
+func (l *loop) endEventStreams() {
+	for fd, c := range l.connsByFD {
+		if c != nil && c.FD == fd && c.exchange != nil && c.exchange.phase == relayingBody && c.exchange.codec.MustClose() {
+			l.endEventStream(c)
+		}
+	}
+}
+
+// endEventStream completes the response if that is safe and the caller has taken all of it. Otherwise it aborts it.
+func (l *loop) endEventStream(c *callerConn) {
+	defer l.recoverPanic(c)
+	var output proxy.Output
+	isComplete := false
+	if c.exchange.backlog == nil {
+		l.writeBuf, output, isComplete = c.exchange.codec.AppendEnd(l.writeBuf[:0])
+	}
+	if isComplete {
+		l.sendBody(c, &output)
+	} else {
+		l.closeConn(c)
 	}
 }
 

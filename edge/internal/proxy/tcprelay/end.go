@@ -27,8 +27,9 @@ type end struct {
 	hasFailed   atomic.Bool // the peer has reset the connection or is dead
 
 	// The kernel reports a reset only once. If a write or a check gets the report, a read sees an ordinary EOF.
-	writeMu   sync.Mutex // held during a write or a check; guards isAborted
-	isAborted bool       // the connection has failed before the peer finished sending
+	writeMu   sync.Mutex   // held during a write or a check; guards the fields below
+	isAborted bool         // the connection has failed before the peer finished sending
+	frames    *frameFilter // nil unless the connection is a WebSocket
 }
 
 // newEnd requires a TCP connection, with or without TLS.

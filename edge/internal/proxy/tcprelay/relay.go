@@ -45,6 +45,7 @@ type relay struct {
 	checkInterval  time.Duration
 	hadData        atomic.Bool // bytes have passed since the last check
 	isOver         atomic.Bool // the relay has closed the connections, or left them to its caller
+	isClosing      atomic.Bool // the peers of a WebSocket get a close frame, and nothing after it
 
 	mu          sync.Mutex  // guards the fields below
 	timer       *time.Timer // runs check; nil while no check is due, so that an idle connection costs no CPU time
@@ -63,7 +64,13 @@ type copyFunc func(dst, src *end) error
 
 func (r *relay) run(ctx context.Context, copyAll copyFunc) {
 	defer r.stop()
-	defer context.AfterFunc(ctx, r.close)()
+	defer context.AfterFunc(ctx, func() {
+		if r.client.frames != nil && errors.Is(context.Cause(ctx), ErrServerStopping) {
+			r.closeWebSocket()
+		} else {
+			r.close()
+		}
+	})()
 	var upload sync.WaitGroup
 	upload.Go(func() { r.endDirection(r.server, r.client, copyAll(r.server, r.client)) })
 	r.endDirection(r.client, r.server, copyAll(r.client, r.server))
@@ -187,6 +194,12 @@ func (r *relay) beginWrite(dst *end) {
 // write writes p to dst, or returns errWriteFailed.
 func (r *relay) write(dst *end, p []byte) error {
 	r.beginWrite(dst)
+	if dst.frames != nil {
+		p = dst.frames.filter(p, r.isClosing.Load())
+	}
+	if len(p) == 0 {
+		return dst.endWrite(nil)
+	}
 	_, err := dst.stream.Write(p)
 	return dst.endWrite(err)
 }

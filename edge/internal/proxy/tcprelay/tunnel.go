@@ -21,7 +21,10 @@ var bulkBufferSlots = make(chan struct{}, maxBulkBuffers)
 // RunTunnel is Run for upgraded HTTP connections, which may use TLS and may have buffered input. It first sends
 // toClient and toServer.
 func RunTunnel(ctx context.Context, client, server net.Conn, toClient, toServer []byte, onData func()) {
-	r := newRelay(client, server, onData, halfCloseCheckInterval)
+	newRelay(client, server, onData, halfCloseCheckInterval).runTunnel(ctx, toClient, toServer)
+}
+
+func (r *relay) runTunnel(ctx context.Context, toClient, toServer []byte) {
 	r.run(ctx, func(dst, src *end) error {
 		if dst == r.client {
 			return r.copyStream(dst, src, toClient)
