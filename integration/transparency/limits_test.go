@@ -139,7 +139,7 @@ var notLimits = map[string]string{
 		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength
 		http1.eachByte http1.maxDigits upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes
 		serve.recordHeaderBytes serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS
-		serve.lowerCaseBit serve.unreachableSize upstream.codeRefusedStream`,
+		upstream.codeRefusedStream`,
 	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
 		serve.minRequestsPerDetachment serve.maxShortDetachments serve.monitorInterval serve.exhaustionLogInterval
 		eventloop.deadlineCheckInterval eventloop.maxAcceptsPerTurn eventloop.maxReadsPerTurn

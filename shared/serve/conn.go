@@ -31,7 +31,6 @@ type conn struct {
 	tls        *tlsStream    // nil without TLS
 	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
 
-	chunkLines    chunkLineFilter
 	writeDeadline slidingDeadline
 	resetsOnClose atomic.Bool // see SetLinger
 
@@ -90,14 +89,6 @@ const http2BytesPerTurn = 64 << 10
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.read(p)
-	if c.tls == nil { // otherwise these bytes are encrypted
-		n = c.filterChunkLines(p[:n], &c.readAhead)
-	}
-	return n, err
-}
-
-func (c *conn) read(p []byte) (int, error) {
 	if c.isHandshaking {
 		return c.readHandshake(p)
 	}
@@ -195,9 +186,6 @@ func (c *conn) SetLinger(seconds int) error {
 // resetRequestFlags clears the flags of the previous request when the connection enters state, and records
 // how many bytes it had read if it becomes idle.
 func (c *conn) resetRequestFlags(state http.ConnState) {
-	if !c.onFastPath.Load() {
-		c.chunkLines.setState(state)
-	}
 	if c.ignoreDisconnect.Load() {
 		c.ignoreDisconnect.Store(false)
 	}

@@ -267,11 +267,6 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	removeImpliedCacheControl(r.Header)
-	if len(r.TransferEncoding) > 0 {
-		if c := requestConn(r); c != nil {
-			c.chunkLines.beginChunkedBody()
-		}
-	}
 	if s.listener.draining.Load() {
 		if c := requestConn(r); c != nil && c.closed.Load() {
 			panic(http.ErrAbortHandler)

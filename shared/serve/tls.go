@@ -97,17 +97,11 @@ func (s *tlsStream) speaksHTTP1() bool {
 }
 
 // Read implements net.Conn.
-func (s *tlsStream) Read(p []byte) (n int, err error) {
+func (s *tlsStream) Read(p []byte) (int, error) {
 	if len(s.readAhead) == 0 {
-		n, err = s.Conn.Read(p)
-	} else {
-		n = s.socket.takeReadAhead(&s.readAhead, p)
+		return s.Conn.Read(p)
 	}
-	n = s.socket.filterChunkLines(p[:n], &s.readAhead)
-	if len(s.readAhead) > 0 {
-		return n, nil // crypto/tls repeats an error that came with data
-	}
-	return n, err
+	return s.socket.takeReadAhead(&s.readAhead, p), nil
 }
 
 // awaitInput blocks until the client sends data, which the next Read returns, or until reading fails. Peeking at

@@ -85,8 +85,8 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		message.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
 			Type: "urn:slimfaas:bad-request", Title: "Invalid request body", Status: http.StatusBadRequest,
-			Detail: "The request body was truncated, or its chunks or trailers are malformed. The function received an " +
-				"incomplete request.",
+			Detail: "The request body was truncated, or its chunks or trailers are malformed. A chunk's size line must " +
+				"have no blanks before a semicolon. The function received an incomplete request.",
 		}
 	case errors.Is(err, errHeaderTimeout):
 		replicaFailed = true

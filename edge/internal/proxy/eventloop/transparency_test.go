@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -169,6 +170,38 @@ func TestBlanksBeforeChunkExtensionAreAccepted(t *testing.T) {
 	forEachHTTP1Path(t, replica, func(t *testing.T, _ *testEdge, dial func(byte) *clientConn) {
 		if got := dial(externalCaller).roundTrip(rawGET("/chunks")); got.body != "ab" {
 			t.Errorf("%+v", got)
+		}
+	})
+}
+
+func TestBlanksBeforeChunkExtensionInRequestGet400(t *testing.T) {
+	t.Parallel()
+	const (
+		header  = "POST /function/app/ HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"
+		invalid = header + "1 ; x=y\r\na\r\n0\r\n\r\n"
+		valid   = header + "7;x=y\r\n1 ; x\r\n\r\n0\r\n\r\n" // the same line as data
+	)
+	replica := func(t *testing.T) []string {
+		app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if body, err := io.ReadAll(r.Body); err == nil {
+				_, _ = w.Write(body)
+			}
+		}))
+		t.Cleanup(app.Close)
+		return []string{app.Listener.Addr().String()}
+	}
+	forEachHTTP1Path(t, replica, func(t *testing.T, _ *testEdge, dial func(byte) *clientConn) {
+		alone := dial(externalCaller).roundTrip(invalid)
+		if got := dial(externalCaller).roundTrip(valid); got.body != "1 ; x\r\n" {
+			t.Errorf("the valid request: %+v", got)
+		}
+		client := dial(externalCaller)
+		client.roundTrip(rawGET("/x") + invalid)
+		pipelined := client.read()
+		for name, got := range map[string]reply{"alone": alone, "pipelined": pipelined} {
+			if got.status != http.StatusBadRequest || !strings.Contains(got.body, "no blanks") {
+				t.Errorf("%s: %+v", name, got)
+			}
 		}
 	})
 }
