@@ -85,7 +85,6 @@ var limits = map[string]limit{
 	"http1.writeBufferSize":           {probe: responseBody, engines: onlyHTTP1},
 	"http1.maxPendingBytes":           {probe: responseBody, engines: onlyHTTP1},
 	"serve.http2MaxFrameBytes":        {probe: bothBodies, engines: onlyHTTP2},
-	"serve.http2BytesPerTurn":         {probe: bothBodies, engines: onlyHTTP2},
 	"serve.maxBatchBytes":             {probe: responseBody, engines: onlyHTTP2},
 	"serve.maxUnsentBytes":            {probe: unreadBodies, engines: onlyHTTP2},
 	"upstream.maxTrailerBytes":        {probe: responseTrailer, protection: "response framing"},
@@ -106,6 +105,7 @@ var limits = map[string]limit{
 	"stall.RequestWindow":    {probe: unreadBodies, engines: onlyHTTP2},
 	"stall.ResponseWindow":   {probe: overGRPC(unreadBodies)},
 	"stall.minStalledBytes":  {probe: unreadBodies, engines: onlyHTTP2},
+	"stall.allowanceBytes":   {probe: unreadBodies, engines: onlyHTTP2},
 	"stall.minProbeBytes":    {probe: unreadBodies, engines: onlyHTTP2},
 	"EDGE_MAX_STALLED_BYTES": {probe: overGRPC(stalledReaders), protection: "stalled streams", lowered: 4 << 20},
 	"stall.stallDelay":       {probe: pausedReplica, engines: onlyHTTP2},
@@ -113,7 +113,6 @@ var limits = map[string]limit{
 	// gRPC.
 	"proxy.maxReplayBytes":            {probe: overGRPC(requestBody)},
 	"proxy.minReplayBufferBytes":      {probe: overGRPC(requestBody)},
-	"upstream.maxBytesPerTurn":        {probe: overGRPC(bothBodies)},
 	"upstream.maxBatchBytes":          {probe: overGRPC(bothBodies)},
 	"upstream.maxFrameBytes":          {probe: overGRPC(bothBodies)},
 	"call.defaultTimeout,grpc":        {probe: overGRPC(lateResponse)},
@@ -149,6 +148,7 @@ var notLimits = map[string]string{
 		wake.shortConnectTimeout quota.warnInterval ports.maxReportedFailures ports.maxReportedDrops
 		ports.maxReasonBytes ports.dropRetention ports.dropNoticeInterval ports.listenRetryInterval ports.maxListeners
 		stall.warnInterval replica.maxReplicas replica.maxDetails deadpeer.maxProbeInterval
+		stall.maxIntakeBytes stall.intakePeriod stall.intakeTurns stall.maxYielding
 		tcprelay.maxDeliveryPollInterval`,
 	"It applies only if the replica fails or cannot be reached, so there is no direct exchange to compare with.": `
 		upstream.DialTimeout upstream.RedialTimeout upstream.maxStaleConns upstream.unreliableTTL proxy.maxStaleConns

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
-	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -30,6 +29,7 @@ type conn struct {
 	tag        any           // see Server.Adopt
 	tls        *tlsStream    // nil without TLS
 	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
+	meter      io.Reader     // see Options.MeterHTTP2; set before net/http gets the connection
 
 	writeDeadline slidingDeadline
 	resetsOnClose atomic.Bool // see SetLinger
@@ -83,10 +83,6 @@ type conn struct {
 // with a read of exactly this length.
 const http2PrefaceStart = "PRI * HTTP/2.0"
 
-// http2BytesPerTurn is how much an HTTP/2 connection reads before it lets other goroutines run. Otherwise a busy server
-// would fill the windows of all streams before their handlers can read or refuse them.
-const http2BytesPerTurn = 64 << 10
-
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	if c.isHandshaking {
@@ -110,11 +106,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	if len(c.readAhead) > 0 {
 		return c.takeReadAhead(&c.readAhead, p), nil
 	}
-	n, err := c.readSocket(p)
-	total := c.bytesRead.Add(int64(n))
-	if c.isHTTP2.Load() && total%http2BytesPerTurn < int64(n) {
-		runtime.Gosched()
-	}
+	n, err := c.readMetered(p)
+	c.bytesRead.Add(int64(n))
 	if err != nil {
 		if c.readInterrupted.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, nil
@@ -125,6 +118,14 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.onReadError(err)
 	}
 	return n, err
+}
+
+// readMetered reads from the socket, through the meter if there is one.
+func (c *conn) readMetered(p []byte) (int, error) {
+	if c.meter != nil {
+		return c.meter.Read(p)
+	}
+	return c.readSocket(p)
 }
 
 // readSocket reads from the socket, below TLS with raw system calls.

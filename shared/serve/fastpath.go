@@ -301,6 +301,7 @@ func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 	} else {
 		c.readAhead = readAhead
 	}
+	p.meterIfHTTP2(c)
 	c.awaitsNetHTTPRead.Store(true)
 	p.server.conns.setState(c, http.StateNew)
 	return p.sendToNetHTTP(c.stream(), nil)
@@ -310,6 +311,7 @@ func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 // connection on top of it.
 func (p *fastPath) handOverUnread(c *conn, stream net.Conn) bool {
 	c.onFastPath.Store(false)
+	p.meterIfHTTP2(c)
 	c.awaitsNetHTTPRead.Store(len(c.readAhead) > 0)
 	_ = c.SetReadDeadline(time.Time{}) // fails only if closed, which net/http notices
 	return p.sendToNetHTTP(stream, nil)

@@ -15,6 +15,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"net"
@@ -68,6 +69,9 @@ type Options struct {
 	// them. The connection's window then covers all streams, so a body that nobody reads never blocks another, and the
 	// handler must limit how many it leaves unread. With 0, all streams of a connection share 1 MiB.
 	StreamWindow int
+	// MeterHTTP2, if set, wraps the socket of each HTTP/2 connection, below TLS. With HTTP2Meter, a handler can count
+	// and pause the input that it leaves unread.
+	MeterHTTP2 func(socket io.Reader) io.Reader
 	// PeerSilence is the timeout for an unresponsive HTTP/2 peer, such as a suspended process. The connection
 	// is closed if the peer accepts no data, or leaves a ping unacknowledged, for this long. Zero means 10 s
 	// and 5 s respectively; a negative value means no limit.

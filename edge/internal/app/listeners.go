@@ -182,7 +182,7 @@ func (a *App) buildServers() {
 	}
 	publicOptions := serve.Options{
 		Name: "public", Handler: markActive(api.PublicHandler()), Log: a.log, MaxConns: options.Listen.MaxConnections,
-		IdleTimeout: options.Listen.IdleTimeout, StreamWindow: stall.RequestWindow,
+		IdleTimeout: options.Listen.IdleTimeout, StreamWindow: stall.RequestWindow, MeterHTTP2: stallBudget.NewMeter,
 		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
 		// well above them, so that an oversized request gets the edge's error response. The response of
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.

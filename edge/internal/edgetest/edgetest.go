@@ -96,7 +96,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	serverOptions := serve.Options{
 		// Plain enables the fast path.
 		Name: "public", Handler: api.PublicHandler(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
-		StreamWindow: stall.RequestWindow, SlidingWriteDeadlines: true,
+		StreamWindow: stall.RequestWindow, MeterHTTP2: apiOptions.StallBudget.NewMeter, SlidingWriteDeadlines: true,
 	}
 	if config.FastPath {
 		e.Loops = eventloop.New(eventloop.Options{

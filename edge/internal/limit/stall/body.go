@@ -23,6 +23,7 @@ const (
 type watchedBody struct {
 	stream *Stream
 	source io.ReadCloser // Close must interrupt Read
+	meter  *Meter        // of the source's connection, or nil
 	cost   int64         // what it counts as while it is stalled
 	// copyTrailers is called by the Read that returns io.EOF. net/http stores trailers when the source ends, which
 	// a probe may cause at any moment, so the body's user has a copy of them.
@@ -38,13 +39,15 @@ type watchedBody struct {
 	isReading bool
 	isProbing bool
 	isClosed  bool
+	isMetered bool // it is one of the meter's bodies
 }
 
-func watch(stream *Stream, source io.ReadCloser, cost int64, copyTrailers func()) *watchedBody {
-	b := &watchedBody{stream: stream, source: source, cost: cost, copyTrailers: copyTrailers}
+func watch(stream *Stream, source io.ReadCloser, meter *Meter, cost int64, copyTrailers func()) *watchedBody {
+	b := &watchedBody{stream: stream, source: source, meter: meter, cost: cost, copyTrailers: copyTrailers}
 	b.changed.L = &b.mu
 	b.mu.Lock() // the probe uses b.timer
 	defer b.mu.Unlock()
+	b.updateMeter(0)
 	b.timer = time.AfterFunc(stallDelay, b.probe)
 	return b
 }
@@ -55,6 +58,7 @@ func (b *watchedBody) Read(p []byte) (n int, err error) {
 	b.readCount++
 	b.isReading = true
 	b.setStalled(false)
+	b.updateMeter(0)
 	for b.isProbing && len(b.ahead) == 0 {
 		b.changed.Wait()
 	}
@@ -78,6 +82,7 @@ func (b *watchedBody) Read(p []byte) (n int, err error) {
 		b.copyTrailers = nil
 	}
 	b.isReading = false
+	b.updateMeter(n)
 	b.restartTimer()
 	return n, err
 }
@@ -111,6 +116,7 @@ func (b *watchedBody) probe() {
 		return
 	}
 	b.setStalled(b.isOpen())
+	b.updateMeter(0)
 }
 
 // isOpen reports whether the source may have more data. b.mu must be held.
@@ -130,6 +136,24 @@ func (b *watchedBody) setStalled(isStalled bool) {
 	}
 }
 
+// updateMeter reports the body's state to the meter, and that readBytes have been read. b.mu must be held.
+func (b *watchedBody) updateMeter(readBytes int) {
+	wasMetered := b.isMetered
+	b.isMetered = b.isOpen() && !b.isStalled
+	switch {
+	case b.isMetered && !wasMetered:
+		b.meter.add(-int64(readBytes), 1)
+	case b.isMetered == wasMetered:
+		if readBytes > 0 {
+			b.meter.add(-int64(readBytes), 0)
+		}
+	case b.err == io.EOF: // Read returns io.EOF unwrapped
+		b.meter.add(-int64(readBytes), -1)
+	default: // up to a window of its data now counts as stalled, or is discarded
+		b.meter.add(-b.cost, -1)
+	}
+}
+
 // Close closes the source, once. It interrupts Read.
 func (b *watchedBody) Close() error {
 	b.mu.Lock()
@@ -137,6 +161,7 @@ func (b *watchedBody) Close() error {
 	b.isClosed = true
 	b.timer.Stop()
 	b.setStalled(false)
+	b.updateMeter(0)
 	b.mu.Unlock()
 	if wasClosed {
 		return nil

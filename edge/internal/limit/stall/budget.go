@@ -3,7 +3,8 @@
 // HTTP/2 lets a peer send one flow-control window of data on each stream without waiting, and net/http buffers
 // that data until it is read. A stream is stalled while such data waits and nobody reads it: an upload during a
 // cold start, or a gRPC response whose caller has stopped reading. Each stalled stream counts as one window
-// against the edge's Budget. Streams that flow or are quiet count as nothing.
+// against the edge's Budget. Streams that flow or are quiet count as nothing. A Meter bounds the data that
+// arrives before its stream is known to be stalled.
 package stall
 
 import (
@@ -36,6 +37,7 @@ type Budget struct {
 	maxBytes     int64
 	log          *slog.Logger
 	lastSequence atomic.Uint64
+	intake       *intake
 
 	mu            sync.Mutex // guards all below
 	charges       map[*Stream]charge
@@ -53,7 +55,10 @@ type charge struct {
 
 // NewBudget returns a budget of maxBytes.
 func NewBudget(maxBytes int64, log *slog.Logger) *Budget {
-	return &Budget{maxBytes: maxBytes, log: log, charges: map[*Stream]charge{}, bytesByCaller: map[quota.Caller]int64{}}
+	return &Budget{
+		maxBytes: maxBytes, log: log, intake: newIntake(),
+		charges: map[*Stream]charge{}, bytesByCaller: map[quota.Caller]int64{},
+	}
 }
 
 // Stats returns the bytes that stalled streams count as, and the number of streams evicted so far.

@@ -132,7 +132,7 @@ func TestTrailersAppearWhenUserReachesEnd(t *testing.T) {
 		defer s.Close()
 		received := &http.Response{}
 		received.Body = io.NopCloser(trailerAtEOF(func() { received.Trailer = http.Header{"Sum": {"2"}} }))
-		resp := WatchResponse(r.Context(), received)
+		resp := WatchResponse(r.Context(), received, nil)
 		stalledBytesAfterDelay(b)
 		if got := r.Trailer.Get("Sum") + resp.Trailer.Get("Sum"); got != "" {
 			t.Errorf("a probe has changed the trailers: %q", got)

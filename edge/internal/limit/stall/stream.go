@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // errEvicted is the cause with which the context of an evicted stream is canceled.
@@ -59,16 +60,17 @@ func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *S
 		cost = min(cost, r.ContentLength)
 	}
 	watched.Trailer = r.Trailer.Clone()
+	meter, _ := serve.HTTP2Meter(r).(*Meter)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.request = watch(s, r.Body, cost, func() { maps.Copy(watched.Trailer, r.Trailer) })
+	s.request = watch(s, r.Body, meter, cost, func() { maps.Copy(watched.Trailer, r.Trailer) })
 	watched.Body = s.request
 	return watched, s
 }
 
-// WatchResponse returns the response to use in place of resp, which arrives over HTTP/2. It is watched if ctx derives
-// from that of a request that Open has returned.
-func WatchResponse(ctx context.Context, resp *http.Response) *http.Response {
+// WatchResponse returns the response to use in place of resp, which arrives over HTTP/2 through meter, if that is not
+// nil. It is watched if ctx derives from that of a request that Open has returned.
+func WatchResponse(ctx context.Context, resp *http.Response, meter *Meter) *http.Response {
 	s, ok := ctx.Value(streamKey{}).(*Stream)
 	if !ok {
 		return resp
@@ -77,7 +79,7 @@ func WatchResponse(ctx context.Context, resp *http.Response) *http.Response {
 	watched.Trailer = resp.Trailer.Clone()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.response = watch(s, resp.Body, streamCost, func() { watched.Trailer = resp.Trailer })
+	s.response = watch(s, resp.Body, meter, streamCost, func() { watched.Trailer = resp.Trailer })
 	watched.Body = s.response
 	return &watched
 }
@@ -94,6 +96,9 @@ func (s *Stream) SetCaller(caller quota.Caller) {
 
 // IsEvicted reports whether the stream was ended to stay within the budget.
 func (s *Stream) IsEvicted() bool { return s.isEvicted.Load() }
+
+// WasEvicted reports whether ctx derives from that of an evicted stream.
+func WasEvicted(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errEvicted) }
 
 // Close ends the stream and closes its bodies.
 func (s *Stream) Close() {

@@ -53,7 +53,7 @@ func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 		release()
 		return nil, err
 	}
-	resp = stall.WatchResponse(request.Context(), resp)
+	resp = stall.WatchResponse(request.Context(), resp, c.meter)
 	resp.Body = &releasingBody{ReadCloser: resp.Body, release: release}
 	return resp, nil
 }
@@ -67,7 +67,8 @@ func (p *Pool) connForGRPC(request *http.Request) (c *http2Conn, release func(),
 		return c, func() { _ = c.client.Close() }, p.http2.connect(request.Context(), c)
 	}
 	c, err = p.http2.acquire(request.Context(), b)
-	return c, func() { p.http2.release(c) }, err
+	// The next caller would have to wait behind the data that an evicted stream has left in the connection.
+	return c, func() { p.http2.release(c, !stall.WasEvicted(request.Context())) }, err
 }
 
 // releasingBody is a response body that calls release when it is first closed.

@@ -5,7 +5,8 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
-	"runtime"
+
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 )
 
 // From RFC 9113.
@@ -17,10 +18,6 @@ const (
 	settingMaxFrameSize         = 5
 )
 
-// maxBytesPerTurn is how much a connection reads before it lets other goroutines run. Otherwise a busy edge would
-// fill the windows of all streams before package stall can tell which of them are stalled.
-const maxBytesPerTurn = 64 << 10
-
 // cappedSettingsConn is an HTTP/2 connection to a replica. It lowers two of the limits that the replica offers in
 // its first frame, for which net/http has no options:
 //
@@ -28,11 +25,11 @@ const maxBytesPerTurn = 64 << 10
 //   - The number of streams, so that the connection window covers the windows of all of them.
 type cappedSettingsConn struct {
 	net.Conn
-	onSettings            func() // called once, when net/http has applied the replica's first SETTINGS frame
+	meter                 *stall.Meter // reads Conn after the first frame; may be nil
+	onSettings            func()       // called once, when net/http has applied the replica's first SETTINGS frame
 	onClose               func()
 	firstFrame            *bytes.Reader // what is left to read of it; nil before it has arrived
 	hasUnreportedSettings bool
-	bytesThisTurn         int
 }
 
 func (c *cappedSettingsConn) Read(p []byte) (int, error) {
@@ -52,13 +49,10 @@ func (c *cappedSettingsConn) Read(p []byte) (int, error) {
 		c.hasUnreportedSettings = false
 		c.onSettings()
 	}
-	if c.bytesThisTurn >= maxBytesPerTurn {
-		c.bytesThisTurn = 0
-		runtime.Gosched()
+	if c.meter != nil {
+		return c.meter.Read(p)
 	}
-	n, err := c.Conn.Read(p)
-	c.bytesThisTurn += n
-	return n, err
+	return c.Conn.Read(p)
 }
 
 func (c *cappedSettingsConn) Close() error {

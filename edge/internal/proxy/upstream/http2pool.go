@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
@@ -31,6 +32,7 @@ type borrower struct{ client, replica string }
 // http2Conn is a connection of an http2Pool.
 type http2Conn struct {
 	client      *http.ClientConn // set before dialed is closed
+	meter       *stall.Meter     // likewise; may be nil
 	dialed      chan struct{}
 	speaksHTTP2 chan struct{}   // closed when the replica's SETTINGS are in effect
 	closed      context.Context // done when the connection has closed, or its dial has failed
@@ -64,7 +66,7 @@ func (p *http2Pool) acquire(ctx context.Context, b borrower) (*http2Conn, error)
 			p.mu.Unlock()
 			context.AfterFunc(c.closed, func() { p.forgetIdle(c) })
 			if err := p.connect(ctx, c); err != nil {
-				p.release(c)
+				p.release(c, true)
 				return nil, err
 			}
 			return c, nil
@@ -142,14 +144,16 @@ func dialHTTP2(ctx context.Context, network, address string) (net.Conn, error) {
 		return nil, err
 	}
 	c := ctx.Value(dialingConnKey{}).(*http2Conn)
+	conn = socket.WithRawSyscalls(conn)
+	c.meter = stall.NewReplicaMeter(ctx, conn)
 	return &cappedSettingsConn{
-		Conn:       &batchingConn{Conn: socket.WithRawSyscalls(conn)},
+		Conn: &batchingConn{Conn: conn}, meter: c.meter,
 		onSettings: func() { close(c.speaksHTTP2) }, onClose: func() { c.markClosed(nil) },
 	}, nil
 }
 
-// release ends one call on c.
-func (p *http2Pool) release(c *http2Conn) {
+// release ends one call on c. After its last call, c is closed unless mayReuse is set.
+func (p *http2Pool) release(c *http2Conn, mayReuse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.callCount--
@@ -159,7 +163,7 @@ func (p *http2Pool) release(c *http2Conn) {
 	removeConn(p.lent, c.borrower, c)
 	switch {
 	case c.closed.Err() != nil:
-	case p.isClosed || !c.isEstablished():
+	case p.isClosed || !mayReuse || !c.isEstablished():
 		_ = c.client.Close()
 	default: // net/http closes it after Options.IdleTimeout
 		p.idleByAddress[c.borrower.replica] = append(p.idleByAddress[c.borrower.replica], c)

@@ -1,0 +1,37 @@
+package serve
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+)
+
+// socketReader reads the socket of a conn.
+type socketReader conn
+
+func (r *socketReader) Read(p []byte) (int, error) { return (*conn)(r).readSocket(p) }
+
+// meterIfHTTP2 installs the reader of Options.MeterHTTP2. It must run before net/http gets the connection, which
+// receives request bodies before it calls the first handler.
+func (p *fastPath) meterIfHTTP2(c *conn) {
+	if p.server.options.MeterHTTP2 != nil && c.mayBeHTTP2() {
+		c.meter = p.server.options.MeterHTTP2((*socketReader)(c))
+	}
+}
+
+// mayBeHTTP2 reports whether the client has chosen HTTP/2 in the TLS handshake, or has begun to send its preface.
+func (c *conn) mayBeHTTP2() bool {
+	if c.tls != nil {
+		return c.tls.state != nil && c.tls.state.NegotiatedProtocol == alpnHTTP2
+	}
+	start := c.readAhead[:min(len(c.readAhead), len(http2PrefaceStart))]
+	return !c.servedOnFastPath && bytes.HasPrefix([]byte(http2PrefaceStart), start)
+}
+
+// HTTP2Meter returns the reader that Options.MeterHTTP2 has made for the connection of r, or nil.
+func HTTP2Meter(r *http.Request) io.Reader {
+	if c := requestConn(r); c != nil {
+		return c.meter
+	}
+	return nil
+}
