@@ -133,6 +133,9 @@ var limits = map[string]limit{
 // notLimits has the other constants and settings of the request path, under the reason why they have no scenario.
 var notLimits = map[string]string{
 	"It is part of an encoding, or a marker.": `
+		tcprelay.finalBit tcprelay.length16 tcprelay.length64 tcprelay.lengthMask tcprelay.maskKeyBytes tcprelay.maskedBit
+		tcprelay.maxFrameHeaderBytes tcprelay.opcodeClose tcprelay.opcodeMask tcprelay.statusBytes
+		tcprelay.statusGoingAway tcprelay.statusServiceRestart
 		upstream.chunkPrefixLen upstream.chunkSuffixLen tcprelay.version2Proxy tcprelay.tcpOverIPv4 tcprelay.tcpOverIPv6
 		upstream.frameHeaderBytes upstream.frameTypeSettings upstream.settingBytes upstream.settingMaxFrameSize
 		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength
@@ -149,7 +152,7 @@ var notLimits = map[string]string{
 		ports.maxReasonBytes ports.dropRetention ports.dropNoticeInterval ports.listenRetryInterval ports.maxListeners
 		stall.warnInterval replica.maxReplicas replica.maxDetails deadpeer.maxProbeInterval
 		stall.maxIntakeBytes stall.intakePeriod stall.intakeTurns stall.maxYielding
-		tcprelay.maxDeliveryPollInterval`,
+		tcprelay.maxDeliveryPollInterval replica.MaxClients`,
 	"It applies only if the replica fails or cannot be reached, so there is no direct exchange to compare with.": `
 		upstream.DialTimeout upstream.RedialTimeout upstream.maxStaleConns upstream.unreliableTTL proxy.maxStaleConns
 		eventloop.connectTimeout proxy.shutdownNoticeTimeout proxy.shutdownPollInterval proxy.maxReasonBytes
@@ -160,6 +163,9 @@ var notLimits = map[string]string{
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
+	"It applies only while a replica is being stopped.": `
+		replica.defaultSilenceTimeout replica.stopNoticePollInterval replica.stopNoticeTimeout
+		tcprelay.closeHandshakeTimeout`,
 	"It applies only while the edge shuts down, or has run out of file descriptors.": `
 		EDGE_DRAIN EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout
 		serve.batchCloseTimeout serve.attachTimeout serve.spareDescriptorCount serve.reclaimBatchSize

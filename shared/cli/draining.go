@@ -83,7 +83,7 @@ func (p *drainProgress) print(state *explanation) {
 	switch {
 	case text == "" || text == p.printedWait:
 		return
-	case strings.Contains(text, " open on "): // as in "1 open on fib-0 at edge-0"
+	case describesOpenCalls(text):
 		fmt.Fprintln(p.out, "waiting for running calls: "+text)
 	case time.Since(p.waitingSince) >= briefWait:
 		fmt.Fprintln(p.out, "waiting for "+text)
@@ -97,3 +97,6 @@ func (p *drainProgress) print(state *explanation) {
 			"older release, or the leading scaler has changed")
 	}
 }
+
+// describesOpenCalls reports whether a text from WaitingFor is like "1 open on fib-0 at edge-0".
+func describesOpenCalls(text string) bool { return strings.Contains(text, " open on ") }

@@ -75,6 +75,8 @@ func (result *explanation) describeState(listedState string) string {
 		return "is awake"
 	case len(result.Problems) > 0:
 		return "is misconfigured"
+	case result.Replicas.Draining > 0 && slices.ContainsFunc(result.WaitingFor, describesOpenCalls):
+		return "is draining"
 	case result.Replicas.Desired > 0:
 		return "is not ready"
 	}

@@ -124,6 +124,9 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		}
 	default:
 		replicaFailed = true
+		if notice := x.lease.StopNotice(x.inbound.Context()); notice != "" {
+			p.Detail = notice + ". The function may have run, so the request was not retried."
+		}
 	}
 	if replicaFailed {
 		x.lease.MarkFailed()
