@@ -10,8 +10,15 @@ COMPOSE_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/
 PODMAN_TESTS = cd allinone && \
   $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile)" -test.timeout 5m
 
+# The private engine has no network, so node-postgres is installed beforehand.
+POOL := bin/tools/pool/node_modules/pg
+$(POOL): integration/install/testdata/pool/package.json
+	@mkdir -p bin/tools/pool && cp $< bin/tools/pool && \
+	  npm install --prefix bin/tools/pool --ignore-scripts --no-audit --no-fund --loglevel=error || \
+	  echo "e2e-compose: node-postgres could not be installed; the test of PostgreSQL will be skipped" >&2
+
 # Use the running engine if there is one. Otherwise engine.sh starts a private one.
-e2e-compose: image-programs ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
+e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
 	@cd scaler && go test -c -o $(root)/bin/compose-conformance.test \
 	  ./internal/dockeragent
 	@cd integration && go test -c -tags compose -o $(root)/bin/compose-e2e.test ./compose && \
