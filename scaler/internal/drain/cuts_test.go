@@ -77,3 +77,17 @@ func TestVictimAddedLaterGetsItsWholeTimeout(t *testing.T) {
 		advanceClock(29*time.Second).rereadEdgeList().step(drain.Wait, "1 open on fn-hello-0", victim(0), victim(1)).
 		advanceClock(time.Second).rereadEdgeList().step(drain.Stop, "", victim(0), victim(1))
 }
+
+func TestForcedStopAwaitsTheEdgesBrieflyAndClosesConnectionsFirst(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	forced := func() *script {
+		s := newScript(t, 1).setTarget(0).rereadEdgeList()
+		s.in.Limits = drain.LimitsFor(drain.Pause, drain.Timeouts{Operator: new(time.Duration(0))})
+		s.in.LimitsStartAt = s.now
+		return s.step(drain.Publish, "", v).expectClosure(v, drain.CloseNone, 2*time.Second).
+			step(drain.Wait, "to stop routing", v)
+	}
+	forced().edgesReport(v, 1, 1).step(drain.Wait, "the edges to close", v).edgesReport(v, 1, 0).step(drain.Stop, "", v)
+	forced().advanceClock(2*time.Second).rereadEdgeList().step(drain.Stop, "", v)
+}

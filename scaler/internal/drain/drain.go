@@ -175,7 +175,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 		return findReplica(in.Replicas, v).Routable
 	}) {
 		for _, victim := range next.Victims { // asks for a step at the limit, in case no edge reports
-			next.isOverdue(victim, in.Limits.Connections, in)
+			_ = next.blockingWork(victim, in)
 		}
 		return next, Publish, "the function table to be published"
 	}

@@ -50,12 +50,15 @@ func (d *Drain) hasPassed(deadline, now time.Time) bool {
 func (d *Drain) blockingWork(victim Victim, in Input) string {
 	awaitsRequests := !d.isOverdue(victim, in.Limits.Requests, in)
 	awaitsConnections := !d.isOverdue(victim, in.Limits.Connections, in)
+	// Even a forced stop needs the edges' reports, in order to close connections first and to say what it cuts.
+	awaitsEdges := awaitsConnections ||
+		(!in.LimitsStartAt.IsZero() && !d.hasPassed(d.ChosenAt[victim].Add(closeTimeout), in.Now))
 	if in.AwaitsCallbacks && awaitsRequests {
 		return "the callbacks of async calls" + in.Limits.Requests.describeWait()
 	}
 	for _, edge := range in.LiveEdges {
 		switch report := in.EdgeReport(edge, victim); {
-		case awaitsConnections && !d.isAcknowledged(report):
+		case awaitsEdges && !d.isAcknowledged(report):
 			return fmt.Sprintf("%s to stop routing to %s", edge, victim.Name)
 		case awaitsRequests && report.requests() > 0:
 			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()

@@ -92,8 +92,7 @@ func TestDrainSendsCloseFramesToBothPeersOfAWebSocket(t *testing.T) {
 	received := make(chan []byte, 1)
 	e := startDefaultEdge(t, true, startScriptedReplica(t, func(conn net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n"+upgrade+"\x81\x02hi")
-		frame := make([]byte, 8)
-		_, _ = io.ReadFull(conn, frame)
+		frame, _ := io.ReadAll(conn)
 		received <- frame
 		_ = conn.Close()
 	}))
@@ -105,7 +104,7 @@ func TestDrainSendsCloseFramesToBothPeersOfAWebSocket(t *testing.T) {
 	if got, err := io.ReadAll(client.reader); err != nil || string(got) != "\x88\x02\x03\xf4" {
 		t.Errorf("the client got %x, %v; want a close frame with the status 1012", got, err)
 	}
-	if f := <-received; f[0] != 0x88 || f[1] != 0x82 || f[6]^f[2] != 0x03 || f[7]^f[3] != 0xe9 {
+	if f := <-received; len(f) != 8 || f[0] != 0x88 || f[1] != 0x82 || f[6]^f[2] != 0x03 || f[7]^f[3] != 0xe9 {
 		t.Errorf("the replica got %x, want a masked close frame with the status 1001", f)
 	}
 	testkit.Eventually(t, 10*time.Second, "closed although the client stays", func() bool { return report().GetOpen() == 0 })

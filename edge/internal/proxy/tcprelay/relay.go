@@ -201,6 +201,9 @@ func (r *relay) write(dst *end, p []byte) error {
 		return dst.endWrite(nil)
 	}
 	_, err := dst.stream.Write(p)
+	if err == nil && dst == r.server && r.isClosing.Load() && dst.frames.hasEnded() {
+		dst.closeWrite() // a server that ignores the close frame must also let go before its stop signal
+	}
 	return dst.endWrite(err)
 }
 

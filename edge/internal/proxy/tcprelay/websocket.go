@@ -74,6 +74,9 @@ func (f *frameFilter) filter(p []byte, isClosing bool) []byte {
 
 func (f *frameFilter) isBetweenFrames() bool { return f.remaining == 0 && f.headerBytes == 0 }
 
+// hasEnded reports whether a whole close frame has passed.
+func (f *frameFilter) hasEnded() bool { return f.sawClose && f.isBetweenFrames() }
+
 // advance consumes payload or one byte of a frame header from p, which is not empty, and returns how many bytes.
 func (f *frameFilter) advance(p []byte) int {
 	if f.remaining > 0 {
