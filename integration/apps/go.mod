@@ -13,6 +13,7 @@ require (
 	github.com/chromedp/chromedp v0.24.2
 	github.com/minio/minio-go/v7 v7.4.1
 	github.com/slimfaas/slimfaas/integration v0.0.0-00010101000000-000000000000
+	github.com/slimfaas/slimfaas/shared v0.0.0
 )
 
 require (
@@ -31,7 +32,6 @@ require (
 	github.com/philhofer/fwd v1.2.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
 	github.com/rs/xid v1.6.0 // indirect
-	github.com/slimfaas/slimfaas/shared v0.0.0 // indirect
 	github.com/tinylib/msgp v1.6.4 // indirect
 	github.com/zeebo/xxh3 v1.1.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect

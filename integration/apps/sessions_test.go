@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // TestSessionsWithTwoReplicas checks session affinity with a socket.io chat and an MCP server, which keep
@@ -34,5 +36,21 @@ func TestSessionsWithTwoReplicas(t *testing.T) {
 		expectContains(t, "the MCP server, "+state,
 			runCommand(t, dir, "node", "mcp-client.js", c.URL(0)+"/function/mcp/mcp", "20", "25"), "connected 20, answered 500")
 	}
+	checkRestartWithMCPClients(t, c, dir)
 	app.waitUntilAsleep("chat", "mcp")
+}
+
+// checkRestartWithMCPClients restarts both MCP replicas while clients use them and hold silent event streams. The
+// sessions must last until those streams are closed, and must not delay that.
+func checkRestartWithMCPClients(t *testing.T, c *cluster.Cluster, dir string) {
+	const silenceMs = 5000
+	out := runCommand(t, dir, "env", "SLIMFAAS_URL="+c.URL(0), "node", "mcp-restart.js", c.URL(0)+"/function/mcp/mcp",
+		filepath.Join(cluster.Bin(), "slimfaas"), "restart", "mcp")
+	t.Logf("figure the restart %s", out)
+	var tookMs, firstLossMs, answered int
+	_, err := fmt.Sscanf(out, "took %d ms, first session lost after %d ms, answered %d, failed 0",
+		&tookMs, &firstLossMs, &answered)
+	if err != nil || firstLossMs < silenceMs || time.Duration(tookMs)*time.Millisecond > testkit.Stretch(30*time.Second) {
+		t.Errorf("the restart %s", out)
+	}
 }
