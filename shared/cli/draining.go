@@ -17,9 +17,10 @@ import (
 const (
 	// maxDrainTimeout is the longest --timeout that an edge accepts.
 	maxDrainTimeout = 24 * time.Hour
-	// briefWait is how long a command waits for something other than calls before it says so. Most such waits end
-	// within milliseconds.
-	briefWait = time.Second
+	// quietAsyncWait and quietWait are how long a command waits for async calls, and for anything else but open calls,
+	// before it says so. Most such waits end sooner, including that for a new leading scaler.
+	quietAsyncWait = 2 * time.Second
+	quietWait      = 10 * time.Second
 )
 
 // drainFlags are the flags that limit how long a command lets running calls delay the stop of a replica.
@@ -80,13 +81,17 @@ func (p *drainProgress) print(state *explanation) {
 		p.waitingFor = text
 		p.waitingSince = time.Now()
 	}
+	quietFor := quietWait
+	if state.Activity.RunningAsync+state.Activity.AwaitingCallback > 0 {
+		quietFor = quietAsyncWait
+	}
 	switch {
 	case text == "" || text == p.printedWait:
 		return
 	case describesOpenCalls(text):
 		fmt.Fprintln(p.out, "waiting for running calls: "+text)
-	case time.Since(p.waitingSince) >= briefWait:
-		fmt.Fprintln(p.out, "waiting for "+text)
+	case time.Since(p.waitingSince) >= quietFor:
+		fmt.Fprintln(p.out, "waiting: "+text)
 	default:
 		return
 	}

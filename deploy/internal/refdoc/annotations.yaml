@@ -127,7 +127,8 @@ sections:
         example: 10m
         description: >-
           How long a streamed response or WebSocket without traffic still counts as activity. WebSocket pings are traffic.
-          The connection is closed when the function has gone to sleep.
+          The connection is closed before the replica stops. During a restart, a pause or a switch in an exclusive group,
+          it also replaces the 5 seconds of silence after which a WebSocket or event stream is closed.
       - name: SlimFaas/WaitingPage
         type: boolean
         default: "false"

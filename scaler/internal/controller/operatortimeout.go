@@ -64,6 +64,6 @@ func (st *functionState) explainOperatorWait(e *Explanation) {
 	}
 	if calls := input.AsyncCalls.Running + input.AsyncCalls.AwaitingCallback; input.Paused && st.drain == nil &&
 		calls > 0 && st.decision.Replicas > 0 {
-		e.WaitingFor = append(e.WaitingFor, fmt.Sprintf("%d open on %s (async calls that have begun)", calls, input.Name))
+		e.WaitingFor = append(e.WaitingFor, fmt.Sprintf("the async calls that have begun (%d)", calls))
 	}
 }

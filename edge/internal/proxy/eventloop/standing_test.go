@@ -17,11 +17,10 @@ import (
 )
 
 // drainReplica publishes the only replica as draining, and returns a function that reports its open calls.
-func (e *testEdge) drainReplica(spec *function.Specification, closure wire.Closure, notice string) func() *wire.DrainReport {
+func (e *testEdge) drainReplica(spec *function.Specification, closure wire.Closure) func() *wire.DrainReport {
 	record := proto.CloneOf(e.Record)
 	record.Replicas[0].State = wire.ReplicaState_REPLICA_STATE_DRAINING
 	record.Replicas[0].Closure = closure
-	record.Replicas[0].StopNotice = notice
 	e.Functions.Apply(record, spec)
 	f, _ := e.Functions.Get("app")
 	return func() *wire.DrainReport { return f.DrainingReplicas()[0] }
@@ -69,7 +68,7 @@ func TestDrainEndsEventStreamsAndLeavesRequests(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", c.path, err)
 			}
-			report := e.drainReplica(&spec, wire.Closure_CLOSURE_ALL, "")
+			report := e.drainReplica(&spec, wire.Closure_CLOSURE_ALL)
 			if c.want == request {
 				if got := report(); got.GetOpen() != 1 || got.GetConnections() != 0 {
 					t.Errorf("%s is reported as %v", c.path, got)
@@ -100,7 +99,7 @@ func TestDrainSendsCloseFramesToBothPeersOfAWebSocket(t *testing.T) {
 	client.send(strings.TrimSuffix(rawGET("/socket"), "\r\n") + upgrade)
 	readRawHeader(client.reader)
 	_, _ = client.reader.Discard(len("\x81\x02hi"))
-	report := e.drainReplica(&function.Specification{}, wire.Closure_CLOSURE_ALL, "")
+	report := e.drainReplica(&function.Specification{}, wire.Closure_CLOSURE_ALL)
 	if got, err := io.ReadAll(client.reader); err != nil || string(got) != "\x88\x02\x03\xf4" {
 		t.Errorf("the client got %x, %v; want a close frame with the status 1012", got, err)
 	}
