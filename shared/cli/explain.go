@@ -113,6 +113,12 @@ type explanation struct {
 		AgoMs  int64  `json:"AgoMs"`
 		Detail string `json:"Detail"`
 	} `json:"Cuts"`
+	// Holders lists the clients that have standing connections open, the oldest first.
+	Holders []struct {
+		Address     string `json:"Address"`
+		Connections int    `json:"Connections"`
+		OpenForMs   int64  `json:"OpenForMs"`
+	} `json:"Holders"`
 }
 
 // sleepsInMs returns the time until an idle function scales to zero. The result is not positive if that is

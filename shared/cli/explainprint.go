@@ -179,6 +179,7 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 		"queued", activity.QueuedAsync, "waiting for a retry", activity.AwaitingRetry,
 		"waiting for a callback", activity.AwaitingCallback,
 	))
+	rows.add("Held open by", result.describeHolders())
 	rows.add("Async calls", result.AsyncThrottleReason)
 	if activity.NextAttemptInMs != nil {
 		rows.add("Next attempt", "in "+formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond))
@@ -193,6 +194,21 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	}
 	rows.add("Port", result.PortExplanation)
 	return rows
+}
+
+// describeHolders names the clients with the oldest standing connections.
+func (result *explanation) describeHolders() string {
+	const maxNamed = 3
+	var parts []string
+	for i, holder := range result.Holders {
+		if i == maxNamed {
+			parts = append(parts, "and others (see --json)")
+			break
+		}
+		parts = append(parts, fmt.Sprintf("%s (%s, for %s)", holder.Address, pluralize(holder.Connections, "connection"),
+			formatDuration(time.Duration(holder.OpenForMs)*time.Millisecond)))
+	}
+	return strings.Join(parts, ", ")
 }
 
 func (result *explanation) addScalingRows(rows *labeledRows) {

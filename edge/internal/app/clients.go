@@ -16,6 +16,9 @@ const clientsTimeout = 500 * time.Millisecond
 // that hold connections to that function.
 func (a *App) statusReply(function string) *wire.Attempts {
 	reply := &wire.Attempts{Status: a.processStatus()}
+	if f, ok := a.functions.Get(function); ok {
+		reply.Holders = f.Holders()
+	}
 	return reply
 }
 

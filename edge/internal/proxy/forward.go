@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -57,6 +58,8 @@ type Call struct {
 	ForceQuery  bool
 	// Prefix is the path under which the caller reached the function. See header.Request.
 	Prefix string
+	// Client is the caller's address, which operators see while the call is a standing connection.
+	Client netip.Addr
 	// Start is when the call began.
 	Start time.Time
 	// InitialLease is the lease of the replica to use. Serve ends the lease.

@@ -44,7 +44,7 @@ func hasEventStreamType(header http.Header) bool {
 
 // track begins to watch the call's traffic. See replica.Lease.TrackConnection.
 func (x *exchange) track(kind replica.ConnectionKind, onClose func()) {
-	if c := x.lease.TrackConnection(kind, x.StreamIdleTimeout, onClose); c != nil {
+	if c := x.lease.TrackConnection(kind, x.Client, x.StreamIdleTimeout, onClose); c != nil {
 		x.connection.Store(c)
 	}
 }

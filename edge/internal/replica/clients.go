@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"cmp"
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -42,4 +45,38 @@ func (s *Set) Wakers() (wakers []*wire.Client) {
 		})
 	}
 	return wakers[:min(len(wakers), MaxClients)]
+}
+
+// Holders returns the clients that have standing connections to the function through this edge, the one with the
+// oldest connection first. The result is only for operators.
+func (f *Function) Holders() []*wire.Client {
+	now := time.Now()
+	byAddress := map[netip.Addr]*wire.Client{}
+	for _, r := range f.Replicas() {
+		for _, c := range r.state.connections.standing() {
+			holder := byAddress[c.client]
+			if holder == nil {
+				holder = &wire.Client{Function: f.name, Address: c.client.String()}
+				byAddress[c.client] = holder
+			}
+			holder.Connections++
+			holder.AgeMs = max(holder.GetAgeMs(), uint64(max(now.Sub(c.openedAt), 0).Milliseconds()))
+		}
+	}
+	holders := slices.SortedFunc(maps.Values(byAddress), func(a, b *wire.Client) int {
+		return cmp.Compare(b.GetAgeMs(), a.GetAgeMs())
+	})
+	return holders[:min(len(holders), MaxClients)]
+}
+
+// standing returns the standing connections.
+func (s *connectionSet) standing() (connections []*Connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.open {
+		if c.isStanding {
+			connections = append(connections, c)
+		}
+	}
+	return connections
 }

@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -37,4 +40,27 @@ func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
 			t.Errorf("step %d: got the waker %q, want %q", i, got, step.want)
 		}
 	}
+}
+
+func TestHoldersAreTheClientsOfStandingConnections(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlotFixture(t, 0, 0).function()
+		for _, c := range []struct {
+			kind   ConnectionKind
+			client string
+		}{{TCP, "10.0.0.2"}, {WebSocket, "10.0.0.1"}, {EventStream, "::ffff:10.0.0.2"}, {Response, "10.0.0.3"}} {
+			lease, _ := f.TryLeaseNamedReplica("f-0", load.Sync)
+			defer lease.End()
+			lease.TrackConnection(c.kind, netip.MustParseAddr(c.client), time.Hour, func() {})
+			time.Sleep(time.Second)
+		}
+		got := ""
+		for _, holder := range f.Holders() {
+			got += fmt.Sprintln(holder.GetAddress(), holder.GetConnections(), holder.GetAgeMs())
+		}
+		if want := "10.0.0.2 2 4000\n10.0.0.1 1 3000\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }

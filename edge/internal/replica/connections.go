@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,9 @@ const (
 type Connection struct {
 	lease       *Lease
 	kind        ConnectionKind
+	client      netip.Addr
+	openedAt    time.Time
+	wasAdmitted bool          // its request was taken for a session during a drain
 	idleTimeout time.Duration // SlimFaas/StreamIdleTimeout, or zero
 	// silenceTimeout is zero if silence changes nothing for this connection.
 	silenceTimeout time.Duration
@@ -54,6 +58,7 @@ type connectionSet struct {
 	standingCount uint32
 	closure       wire.Closure // from the replica's newest record
 	closureSince  time.Time
+	endsAdmitted  bool   // the replica is draining, and takes no requests of sessions
 	closedSilent  uint32 // connections closed for their silence since the replica was last ready
 }
 
@@ -62,15 +67,20 @@ type connectionSet struct {
 //
 // onClose is called at most once, when the connection must be closed because its replica is about to stop. It must not
 // block, and is not called after End.
-func (l *Lease) TrackConnection(kind ConnectionKind, idleTimeout time.Duration, onClose func()) *Connection {
+func (l *Lease) TrackConnection(
+	kind ConnectionKind, client netip.Addr, idleTimeout time.Duration, onClose func(),
+) *Connection {
 	if kind < EventStream && idleTimeout <= 0 {
 		return nil
 	}
-	c := &Connection{lease: l, kind: kind, idleTimeout: idleTimeout, silenceTimeout: idleTimeout, onClose: onClose}
+	now := time.Now()
+	c := &Connection{
+		lease: l, kind: kind, client: client.Unmap(), openedAt: now, wasAdmitted: l.isAdmitted,
+		idleTimeout: idleTimeout, silenceTimeout: idleTimeout, onClose: onClose,
+	}
 	if kind == EventStream || kind == WebSocket {
 		c.silenceTimeout = cmp.Or(idleTimeout, defaultSilenceTimeout)
 	}
-	now := time.Now()
 	c.lastActivityAt.Store(now.UnixNano())
 	l.connection = c
 	s := &l.state.connections
@@ -102,7 +112,7 @@ func (c *Connection) check() {
 	s := &c.lease.state.connections
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.hasEnded {
+	if !c.hasEnded && !c.MustClose() { // the bytes of a closing handshake must not cancel the sleep that caused it
 		c.update(time.Now())
 	}
 }
@@ -118,6 +128,8 @@ func (c *Connection) update(now time.Time) {
 		return
 	case !c.isStanding:
 	case s.closure == wire.Closure_CLOSURE_ALL,
+		// The request did not show that it opens an event stream, which a draining replica must not wait for.
+		s.endsAdmitted && c.wasAdmitted && c.kind >= EventStream,
 		s.closure == wire.Closure_CLOSURE_UPGRADED && (c.kind == WebSocket || c.kind == Upgraded):
 		c.close()
 		return
@@ -199,13 +211,18 @@ func (s *connectionSet) applyRecord(r *wire.Replica) {
 	if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY {
 		s.closedSilent = 0
 	}
-	if r.GetClosure() == s.closure {
+	endsAdmitted := r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING && !r.GetKeepsSessions()
+	if r.GetClosure() == s.closure && endsAdmitted == s.endsAdmitted {
 		return
 	}
-	s.closure = r.GetClosure()
-	s.closureSince = time.Now()
+	s.endsAdmitted = endsAdmitted
+	now := time.Now()
+	if r.GetClosure() != s.closure {
+		s.closure = r.GetClosure()
+		s.closureSince = now
+	}
 	for c := range s.open {
-		c.update(s.closureSince)
+		c.update(now)
 	}
 }
 

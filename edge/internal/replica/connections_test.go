@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -43,7 +44,7 @@ func (fx *drainFixture) lease(name string) *replica.Lease {
 }
 
 func (fx *drainFixture) open(kind replica.ConnectionKind, idleTimeout time.Duration) *replica.Connection {
-	return fx.lease("fn-fib-1").TrackConnection(kind, idleTimeout, func() {})
+	return fx.lease("fn-fib-1").TrackConnection(kind, netip.Addr{}, idleTimeout, func() {})
 }
 
 func (fx *drainFixture) wait(d time.Duration) {
@@ -80,7 +81,7 @@ func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 			for kind := range replica.TCP + 1 {
 				connections[kind] = fx.open(kind, 0)
 			}
-			other := fx.lease("fn-fib-2").TrackConnection(replica.WebSocket, 0, func() {})
+			other := fx.lease("fn-fib-2").TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() {})
 			fx.apply(draining, closure)
 			fx.wait(time.Minute)
 			for kind, c := range connections {
@@ -98,7 +99,7 @@ func TestClosureAppliesWhileItIsInEffect(t *testing.T) {
 	fx := newDrainFixture(t)
 	first, inHandshake := fx.lease("fn-fib-1"), fx.lease("fn-fib-1")
 	closeCount := 0
-	first.TrackConnection(replica.WebSocket, 0, func() { closeCount++ })
+	first.TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() { closeCount++ })
 	fx.apply(draining, wire.Closure_CLOSURE_UPGRADED)
 	fx.apply(draining, wire.Closure_CLOSURE_ALL)
 	if closeCount != 1 {
@@ -107,7 +108,7 @@ func TestClosureAppliesWhileItIsInEffect(t *testing.T) {
 	fx.expectReport(2, 1, 0) // until it has finished closing
 	first.End()
 	fx.expectReport(1, 0, 0)
-	fx.expectClosed("a WebSocket whose handshake ended late", inHandshake.TrackConnection(replica.WebSocket, 0, func() {}), true)
+	fx.expectClosed("a WebSocket whose handshake ended late", inHandshake.TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() {}), true)
 	fx.apply(ready, wire.Closure_CLOSURE_UNSPECIFIED)
 	fx.expectClosed("a WebSocket after the drain was cancelled", fx.open(replica.WebSocket, 0), false)
 }
@@ -168,7 +169,7 @@ func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
 			}
 		}
 		lease := fx.lease("fn-fib-1")
-		socket := lease.TrackConnection(replica.WebSocket, 0, func() {})
+		socket := lease.TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() {})
 		tcp := fx.open(replica.TCP, time.Minute)
 		expectCounts(2, 2, 0)
 		fx.wait(5 * time.Second)
@@ -180,5 +181,19 @@ func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
 		tcp.RecordActivity()
 		lease.End()
 		expectCounts(1, 1, 0)
+	})
+}
+
+func TestClosingHandshakeIsNoActivity(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newDrainFixture(t)
+		socket := fx.open(replica.WebSocket, time.Second)
+		fx.wait(time.Minute)
+		fx.apply(wire.ReplicaState_REPLICA_STATE_DRAINING, wire.Closure_CLOSURE_ALL)
+		socket.RecordActivity()
+		if fx.f.Load().ActiveWithin(time.Second) {
+			t.Error("the close frame keeps the function awake")
+		}
 	})
 }

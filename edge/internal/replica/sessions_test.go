@@ -1,11 +1,19 @@
 package replica
 
 import (
+	"net/netip"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+func (s *slotFixture) drainReplica(keepsSessions bool) {
+	s.Apply(&wire.FunctionRecord{Name: "f", Replicas: []*wire.Replica{{
+		Name: "f-0", Instance: "life", Host: "127.0.0.1", Ports: []uint32{80},
+		State: wire.ReplicaState_REPLICA_STATE_DRAINING, KeepsSessions: keepsSessions,
+	}}}, &s.spec)
+}
 
 func TestAdmittedCallsAreLimitedAndReportedApart(t *testing.T) {
 	t.Parallel()
@@ -14,10 +22,7 @@ func TestAdmittedCallsAreLimitedAndReportedApart(t *testing.T) {
 	f := s.function()
 	earlier, _ := f.TryLeaseForSession(f.Replicas()[0])
 	defer earlier.End()
-	s.Apply(&wire.FunctionRecord{Name: "f", Replicas: []*wire.Replica{{
-		Name: "f-0", Instance: "life", Host: "127.0.0.1", Ports: []uint32{80},
-		State: wire.ReplicaState_REPLICA_STATE_DRAINING, KeepsSessions: true,
-	}}}, &s.spec)
+	s.drainReplica(true)
 	s.checkReport(true, "f f-0=2/1") // the replica keeps its slots
 	checkDrain := func(open, admitted uint32) {
 		t.Helper()
@@ -39,4 +44,25 @@ func TestAdmittedCallsAreLimitedAndReportedApart(t *testing.T) {
 	admitted.End()
 	admitted.End()
 	checkDrain(1, 0)
+}
+
+func TestEventStreamAdmittedAsRequestEndsWithTheSessions(t *testing.T) {
+	t.Parallel()
+	s := newSlotFixture(t, 0, 0)
+	f := s.function()
+	openStream := func() *Connection {
+		lease, _ := f.TryLeaseForSession(f.Replicas()[0])
+		t.Cleanup(lease.End)
+		return lease.TrackConnection(EventStream, netip.Addr{}, 0, func() {})
+	}
+	earlier := openStream()
+	s.drainReplica(true)
+	admitted := openStream()
+	if admitted.MustClose() {
+		t.Error("the stream was closed at once, so its client would reconnect in a loop")
+	}
+	s.drainReplica(false)
+	if earlier.MustClose() || !admitted.MustClose() {
+		t.Errorf("closed the earlier stream: %v, the admitted one: %v", earlier.MustClose(), admitted.MustClose())
+	}
 }

@@ -76,6 +76,10 @@ func (b *builder) addEmbeddedFields(object *schema, embedded goType) {
 		embedded = embedded.with(pointer.X)
 	}
 	name, ok := b.findSchemaName(embedded.qualifiedName())
+	if ident, isIdent := embedded.expr.(*ast.Ident); isIdent && embedded.dir == "" { // a literal names a schema
+		name = ident.Name
+		_, ok = b.described.Schemas[name]
+	}
 	if !ok {
 		b.failf("type %s has no description", embedded.qualifiedName())
 		return

@@ -71,7 +71,7 @@ sections:
     summary: Explain a function
     text: Says why a function has its current number of replicas, and what would change that number.
     responses:
-      200: {text: The leading scaler's explanation., json: Explanation}
+      200: {text: The leading scaler's explanation., json: FunctionExplanation}
     problems: [not-a-function, unavailable]
     example: |
       curl http://127.0.0.1:30021/explain/shop

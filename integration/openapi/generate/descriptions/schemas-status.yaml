@@ -160,6 +160,18 @@ schemas:
     fields:
       AgoMs: The time since then, in milliseconds.
       Detail: What was ended and why, and the setting that would have prevented it.
+  FunctionExplanation:
+    go: struct { Explanation; Holders []ConnectionHolder `json:"Holders,omitempty"` }
+    text: The scaler's explanation, and what the edges know about the function's clients.
+    fields:
+      Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
+  ConnectionHolder:
+    go: edge/internal/httpapi.connectionHolder
+    text: A client that holds connections to a function open.
+    fields:
+      Address: The client's IP address.
+      Connections: The number of its connections, across all edges.
+      OpenForMs: The age of its oldest connection, in milliseconds.
   ReplicaCounts:
     go: scaler/internal/controller.ReplicaCounts
     text: A function's replicas by state.
