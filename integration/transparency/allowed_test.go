@@ -114,6 +114,11 @@ var allowances = []allowance{
 		protection: "request trailer", outcomes: `400 complete`,
 	},
 	{
+		difference: "An HTTP/1.1 request with blanks between a chunk's size and its extension, as in `1 ; x=y`, gets 400.",
+		reason:     "Senders must not generate them, and Go's HTTP server rejects them. A second parser in front of it could disagree about where a request ends.",
+		protection: "chunk blanks", outcomes: `400 complete`,
+	},
+	{
 		difference: "A request that has passed an edge 32 times gets 508.",
 		reason:     "A function that calls itself without end would use up all connections.",
 		protection: "loop", outcomes: `508 complete`,
@@ -126,7 +131,7 @@ var allowances = []allowance{
 	{
 		difference: "An upload gets 408 if it stalls for `SlimFaas/CallerIdleTimeout`, or averages less than 512 bytes per second after that time. By default, gRPC calls are exempt.",
 		reason:     "A slow caller would keep the function awake and occupy its workers.",
-		protection: "slow upload", outcomes: `408 complete`,
+		protection: "slow upload", outcomes: `408 complete|DeadlineExceeded cut`,
 	},
 	{
 		difference: "A response is cut if its caller reads nothing for `SlimFaas/CallerIdleTimeout`.",
@@ -136,7 +141,42 @@ var allowances = []allowance{
 	{
 		difference: "A request gets 504 if the response header takes longer than `DefaultSync.HttpTimeout`. By default, gRPC calls are exempt.",
 		reason:     "A function that hangs would collect callers without end.",
-		protection: "response timeout", outcomes: `504 complete`,
+		protection: "response timeout", outcomes: `504 complete|DeadlineExceeded cut`,
+	},
+	{
+		difference: "A request gets 503 if no replica is ready within `DefaultSync.HttpTimeout`, or within the time that it asks for with `Prefer: wait`.",
+		reason:     "A function that does not start would collect callers without end. `SlimFaas/ForwardPrefer` leaves `Prefer` to the function.",
+		protection: "cold start", outcomes: `503 complete|Unavailable cut`,
+	},
+	{
+		difference: "A connection to a TCP port is closed if no replica is ready within `DefaultSync.HttpTimeout`.",
+		reason:     "A function that does not start would collect callers without end.",
+		protection: "cold start over TCP", outcomes: `cut`,
+	},
+	{
+		difference: "A request with `Prefer: respond-async` is queued and gets 202 if no replica is ready.",
+		reason:     "The caller has asked for it. `SlimFaas/ForwardPrefer` leaves `Prefer` to the function.",
+		protection: "respond-async", outcomes: `202 complete`,
+	},
+	{
+		difference: "With `SlimFaas/WaitingPage`, a browser gets that page with status 503 if no replica is ready within 0.7 seconds.",
+		reason:     "The browser would otherwise show nothing during a cold start.",
+		protection: "waiting page", outcomes: `503 complete`,
+	},
+	{
+		difference: "A WebSocket or event stream is closed [before its replica stops](../concepts/scale-to-zero.md#how-a-replica-stops). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough.",
+		reason:     "It would never end by itself, and its client reconnects.",
+		protection: "standing connection", outcomes: `101 cut|200 ended early`,
+	},
+	{
+		difference: "An exchange is cut if it outlasts the drain of its replica (`SCALER_DRAIN_TIMEOUT`, `--timeout`) or of its edge (`EDGE_DRAIN`).",
+		reason:     "One caller could otherwise delay a stop without end.",
+		protection: "drain timeout", outcomes: `(101|200|Unavailable) cut|200 ended early`,
+	},
+	{
+		difference: "An edge that shuts down does not wait for upgraded connections. They end when its requests have finished.",
+		reason:     "They would never end by themselves, and their clients reconnect to another edge.",
+		protection: "edge stop", outcomes: `101 cut`,
 	},
 	{
 		difference: "On Linux, an exchange is cut if the caller's or the replica's host acknowledges nothing for some minutes.",
@@ -227,7 +267,7 @@ func TestManualListsAllowedDifferences(t *testing.T) {
 }
 
 func TestEveryProtectionHasAScenario(t *testing.T) {
-	scenarios := limitScenarios(t)
+	scenarios := allScenarios(t)
 	for _, a := range allowances {
 		isUsed := slices.ContainsFunc(scenarios, func(s scenario) bool { return s.protection == a.protection })
 		if a.protection != "" && !isUsed {

@@ -34,6 +34,8 @@ import (
 type app struct {
 	server    server
 	recordDir string
+	startGate string // the application fails its health checks until this gate is open
+	listener  net.Listener
 	users     sync.Map // who has logged in on a connection, by remote address
 	groups    sync.Map // *group by name
 }
@@ -47,6 +49,7 @@ type group struct {
 
 // serve returns when the listener is closed.
 func (a *app) serve(ctx context.Context, l net.Listener) {
+	a.listener = l
 	options := []grpc.ServerOption{
 		grpc.UnknownServiceHandler(a.serveGRPC), grpc.ForceServerCodec(bytesCodec{}), grpc.MaxRecvMsgSize(2 * bulkBytes),
 		grpc.StaticStreamWindowSize(64 << 10), grpc.StaticConnWindowSize(1 << 20),
@@ -84,7 +87,7 @@ func (a *app) serve(ctx context.Context, l net.Listener) {
 }
 
 // begin counts a run of the handler and waits for its turn. The function that it returns ends the run.
-func (a *app) begin(ctx context.Context, p plan, seen observation, remote net.Addr) (end func()) {
+func (a *app) begin(ctx context.Context, p *plan, seen observation, remote net.Addr) (end func()) {
 	// Like IIS, the application takes everything on a connection to come from the user who logged in on it.
 	if name, ok := strings.CutPrefix(seen["request field authorization"], "NTLM "); ok {
 		a.users.Store(remote.String(), name)
@@ -92,10 +95,10 @@ func (a *app) begin(ctx context.Context, p plan, seen observation, remote net.Ad
 	if name, ok := a.users.Load(remote.String()); ok {
 		seen["request user"] = name.(string)
 	}
-	a.record(p, "\n")
 	stored, _ := a.groups.LoadOrStore(p.Group, &group{open: make(chan struct{})})
 	g := stored.(*group)
 	if p.Barrier > 0 {
+		arrivedAt := time.Now()
 		if g.arrived.Add(1) == int64(p.Barrier) {
 			close(g.open)
 		}
@@ -103,7 +106,9 @@ func (a *app) begin(ctx context.Context, p plan, seen observation, remote net.Ad
 		case <-g.open:
 		case <-ctx.Done():
 		}
+		p.HeaderDelay -= time.Since(arrivedAt)
 	}
+	a.record(p.ID, "\n")
 	if a.server == serial {
 		g.turn.Lock()
 	}
@@ -112,25 +117,38 @@ func (a *app) begin(ctx context.Context, p plan, seen observation, remote net.Ad
 			g.turn.Unlock()
 		}
 		text, _ := json.Marshal(seen)
-		a.record(p, string(text))
+		a.record(p.ID, string(text))
 	}
 }
 
-// awaitGate returns when the suite has opened the gate, which is a file among the records. An empty name is no gate.
-func (a *app) awaitGate(ctx context.Context, name string) {
-	for name != "" && notify.Sleep(ctx, 250*time.Millisecond) {
-		if _, err := os.Stat(filepath.Join(a.recordDir, name)); err == nil {
-			return
-		}
+// isOpen reports whether the suite has opened a gate, which is a file among the records. An empty name is no gate.
+func (a *app) isOpen(gate string) bool {
+	if gate == "" {
+		return true
 	}
+	_, err := os.Stat(filepath.Join(a.recordDir, gate))
+	return err == nil
+}
+
+func (a *app) awaitGate(ctx context.Context, gate string) {
+	for !a.isOpen(gate) && notify.Sleep(ctx, gatePollInterval) {
+	}
+}
+
+func (a *app) serveHealthCheck(w io.Writer) {
+	status := "200 OK"
+	if !a.isOpen(a.startGate) {
+		status = "503 Service Unavailable"
+	}
+	_, _ = io.WriteString(w, "HTTP/1.1 "+status+"\r\nContent-Length: 0\r\n\r\n")
 }
 
 // record appends to the plan's file: a line feed when a run begins, and the observation when it ends.
-func (a *app) record(p plan, text string) {
-	if p.ID == "" {
+func (a *app) record(id, text string) {
+	if id == "" {
 		return
 	}
-	if f, err := os.OpenFile(filepath.Join(a.recordDir, p.ID), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
+	if f, err := os.OpenFile(filepath.Join(a.recordDir, id), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		_, _ = f.WriteString(text)
 		f.Close()
 	}
@@ -151,15 +169,15 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	}
 	var p plan
 	if json.Unmarshal([]byte(fieldValue(request[1:], planField)), &p) != nil {
-		_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n") // a health check
+		a.serveHealthCheck(conn)
 		return true
 	}
 	seen := observation{"request line": request[0]}
 	seen.addFields("request field", request[1:], true)
-	end := sync.OnceFunc(a.begin(ctx, p, seen, conn.RemoteAddr()))
+	end := sync.OnceFunc(a.begin(ctx, &p, seen, conn.RemoteAddr()))
 	defer end()
 
-	p.Down.beforeLast = func() { a.awaitGate(ctx, p.Gate) }
+	p.Down.isGateOpen = func() bool { return a.isOpen(p.Gate) }
 	body := bodyReader(r, request[1:], seen, "request")
 	code := cmp.Or(p.Status, http.StatusOK)
 	header := append([]string{"Date: Thu, 01 Jan 2026 00:00:00 GMT"}, p.Fields...)
@@ -191,9 +209,12 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 			_, _ = io.WriteString(conn, "HTTP/1.1 102 Processing\r\n\r\n")
 		}
 	}
+	if p.Deaf > 0 {
+		time.AfterFunc(p.Deaf, freeze(a.listener.(*net.TCPListener)))
+	}
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%s", code, http.StatusText(code), joinLines(header))
 	if p.Freeze > 0 {
-		thaw := freeze(conn)
+		thaw := freeze(conn.(*net.TCPConn))
 		notify.Sleep(ctx, p.Freeze)
 		thaw()
 	}
@@ -205,7 +226,7 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	switch {
 	case strings.HasPrefix(request[0], "HEAD "), code == http.StatusNotModified:
 	case isChunked:
-		err = p.Down.send(ctx, chunkWriter{conn, p.Down.Extension})
+		err = p.Down.send(ctx, chunkWriter{conn, p.Down})
 	default:
 		err = p.Down.send(ctx, conn)
 	}
@@ -221,7 +242,7 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 		end()
 		_, _ = io.Copy(io.Discard, r)
 	}
-	return keepAlive && err == nil && !p.Abort
+	return keepAlive && err == nil && !p.Abort && !p.DropIdle
 }
 
 func (a *app) serveGRPC(_ any, stream grpc.ServerStream) error {
@@ -236,7 +257,7 @@ func (a *app) serveGRPC(_ any, stream grpc.ServerStream) error {
 	seen := observation{"request line": method, "request deadline": strconv.FormatBool(hasDeadline)}
 	seen.addFields("request field", fieldLines(fields), false)
 	client, _ := peer.FromContext(ctx)
-	defer a.begin(ctx, p, seen, client.Addr)()
+	defer a.begin(ctx, &p, seen, client.Addr)()
 
 	messages := &messageStream{stream: stream}
 	if !p.Duplex {

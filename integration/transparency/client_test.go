@@ -36,6 +36,7 @@ type request struct {
 	wait        time.Duration // between connecting, or the previous response, and this request
 	headerPause time.Duration // in the middle of the request header
 	freeze      time.Duration // how long the client's host acknowledges nothing, after the response header
+	onSent      func()        // called once, when the client has connected and begins the request, or has failed to
 }
 
 func (r request) duration() time.Duration {
@@ -117,6 +118,11 @@ func (c *client) dial() (net.Conn, error) {
 func (c *client) do(r request) observation {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
+	if r.onSent == nil {
+		r.onSent = func() {}
+	}
+	r.onSent = sync.OnceFunc(r.onSent)
+	defer r.onSent()
 	script, _ := json.Marshal(r.plan)
 	r.fields = append([]string{planField + ": " + string(script), "User-Agent: suite"}, r.fields...)
 	r.target = c.prefix + cmp.Or(r.target, "/exchange")
@@ -157,7 +163,11 @@ func (c *client) connectHTTP1() (*http1Conn, error) {
 		return nil, err
 	}
 	if c.tls != nil {
-		conn = tls.Client(conn, c.tls)
+		secure := tls.Client(conn, c.tls)
+		if err := secure.Handshake(); err != nil {
+			return nil, err
+		}
+		conn = secure
 	}
 	return &http1Conn{conn, bufio.NewReader(conn)}, nil
 }
@@ -173,6 +183,7 @@ func (c *client) doHTTP1(ctx context.Context, r request, seen observation) error
 	} else if r.Up.Count > 0 {
 		lines = append(lines, r.Up.framing()...)
 	}
+	r.onSent()
 	notify.Sleep(ctx, r.wait)
 	header := joinLines(lines)
 	if r.headerPause > 0 {
@@ -187,7 +198,7 @@ func (c *client) doHTTP1(ctx context.Context, r request, seen observation) error
 	send := func() {
 		switch {
 		case r.Up.Chunked && r.upgrade == "":
-			err := r.Up.send(ctx, chunkWriter{conn, r.Up.Extension})
+			err := r.Up.send(ctx, chunkWriter{conn, r.Up})
 			if err == nil {
 				_, err = io.WriteString(conn, r.Up.lastChunk())
 			}
@@ -209,8 +220,11 @@ func (c *client) doHTTP1(ctx context.Context, r request, seen observation) error
 	}
 	seen["response status"] = strconv.Itoa(code)
 	seen.addFields("response field", response[1:], true)
+	if r.upgrade != "" && code != http.StatusSwitchingProtocols {
+		return flow{}.receive(ctx, bodyReader(conn.reader, response[1:], seen, "response"), seen, "response")
+	}
 	if r.freeze > 0 {
-		thaw := freeze(conn.Conn)
+		thaw := freeze(conn.Conn.(*net.TCPConn))
 		notify.Sleep(ctx, r.freeze)
 		thaw()
 	}
@@ -228,7 +242,7 @@ func (c *client) doHTTP1(ctx context.Context, r request, seen observation) error
 		return err
 	}
 	isClosing := fieldValue(response[1:], "Connection") == "close"
-	if r.upgrade != "" && code == http.StatusSwitchingProtocols {
+	if r.upgrade != "" {
 		return <-sent
 	}
 	if !isClosing && <-sent == nil {
@@ -244,6 +258,7 @@ func (c *client) doHTTP2(ctx context.Context, r request, seen observation) error
 	if err != nil {
 		return err
 	}
+	r.onSent()
 	notify.Sleep(ctx, r.wait)
 	out, err := http.NewRequestWithContext(ctx, r.method, c.scheme()+"://"+c.host+r.target, nil)
 	if err != nil {
@@ -292,6 +307,7 @@ func (c *client) doGRPC(ctx context.Context, r request, seen observation) error 
 		name, value, _ := strings.Cut(line, ": ")
 		ctx = metadata.AppendToOutgoingContext(ctx, name, value)
 	}
+	r.onSent()
 	notify.Sleep(ctx, r.wait)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, r.target+"/Call")
 	if err != nil {

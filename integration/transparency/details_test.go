@@ -66,8 +66,16 @@ func details() (all []scenario) {
 	} {
 		all = append(all, onEachEngine(scenario{name: name, request: r, setting: ordinary}, engines[:3]...)...)
 	}
-	loggedIn := &request{fields: []string{"Authorization: NTLM bob"}}
-	all = append(all, onEachEngine(scenario{name: "own-login", earlier: loggedIn, setting: ordinary}, engines...)...)
+	withBlanks := flow{Count: 2, Size: 10, Chunked: true, Extension: 1, Blanks: true}
+	for _, s := range []scenario{
+		{name: "blanks-in-request-chunk", request: request{plan: plan{Up: withBlanks}}, protection: "chunk blanks"},
+		{name: "blanks-in-response-chunk", request: request{plan: plan{Down: withBlanks}}},
+	} {
+		s.setting = ordinary
+		all = append(all, onEachEngine(s, engines[:3]...)...)
+	}
+	logIn := func(c *client) { c.do(request{fields: []string{"Authorization: NTLM bob"}}) }
+	all = append(all, onEachEngine(scenario{name: "own-login", before: logIn, setting: ordinary}, engines...)...)
 
 	// A browser uploads files to a server that reads one at a time.
 	upload := request{plan: plan{Up: flow{Count: 24, Size: 64 << 10}}}
@@ -83,4 +91,45 @@ func details() (all []scenario) {
 		name: "goaway", request: unary, member: unary, crowdSize: 1000, spacing: 3 * time.Millisecond,
 		setting: setting{byHost, http2, crowd, recycling, warm},
 	})
+}
+
+// preferScenarios have a Prefer header, which means something to the edge only while no replica is ready.
+func preferScenarios() (all []scenario) {
+	for name, p := range map[string]struct {
+		value       string
+		whileAsleep string // the protection
+	}{
+		"other":      {value: "return=minimal, handling=strict"},
+		"long-wait":  {value: "wait=60"},
+		"no-wait":    {value: "wait=0", whileAsleep: "cold start"},
+		"async":      {value: "respond-async", whileAsleep: "respond-async"},
+		"async-wait": {value: "respond-async, wait=1", whileAsleep: "respond-async"},
+	} {
+		s := scenario{name: "prefer-" + name, request: exchanges["upload"], setting: ordinary}
+		s.fields = []string{"Prefer: " + p.value}
+		s.Status = http.StatusCreated
+		s.Fields = []string{"Preference-Applied: " + p.value}
+		all = append(all, onEachEngine(s, engines...)...)
+
+		slowStart(&s, int(2*time.Second))
+		forwarded := s
+		forwarded.name += ",forwarded"
+		forwarded.annotations = []string{`SlimFaas/ForwardPrefer: "true"`}
+		if s.protection = p.whileAsleep; s.protection != "" {
+			s.coldStart = callerIdleTimeout
+			all = append(all, onEachEngine(forwarded, eventLoop, http2)...)
+		}
+		all = append(all, onEachEngine(s, eventLoop, http2)...)
+	}
+	return all
+}
+
+// tcpScenarios run each exchange over a TCP port.
+func tcpScenarios() (all []scenario) {
+	for name, r := range exchanges {
+		s := scenario{name: name, request: r, setting: ordinary}
+		s.entrance = byTCP
+		all = append(all, s)
+	}
+	return all
 }

@@ -1,6 +1,7 @@
 package transparency
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ const (
 	byHost entrance = "host"
 	byPort entrance = "port"
 	byTLS  entrance = "tls" // and by host name
+	byTCP  entrance = "tcp" // only some scenarios, because the edge sees nothing but bytes there
 )
 
 // An engine is the part of the edge that a request meets first.
@@ -56,6 +58,7 @@ const (
 	asleep      state = "asleep"
 	justWoken   state = "woken"
 	draining    state = "draining"     // the function is paused after the request has reached it
+	restarting  state = "restarting"   // the function is restarted after the request has reached it
 	controlDown state = "control-down" // the scaler and the queue have been killed
 )
 
@@ -64,7 +67,9 @@ var (
 	engines    = []engine{eventLoop, fastPath, netHTTP, http2}
 	neighbours = []neighbour{alone, stalled, login, crowd}
 	servers    = []server{concurrent, serial, recycling}
-	states     = []state{warm, asleep, justWoken, draining, controlDown}
+	states     = []state{warm, asleep, justWoken, draining, restarting, controlDown}
+
+	stopReasons = map[state]stopReason{draining: forPause, restarting: forRestart}
 )
 
 const (
@@ -131,6 +136,11 @@ var paces = map[string]func(r *request){
 
 func (r request) isUnlimited() bool { return r.grpc || r.upgrade != "" }
 
+// isStanding reports whether the exchange is a connection that lasts as long as its caller likes.
+func (r request) isStanding() bool {
+	return r.upgrade != "" || fieldValue(r.Fields, "Content-Type") == "text/event-stream"
+}
+
 // A setting is the surroundings of an exchange.
 type setting struct {
 	entrance  entrance
@@ -155,8 +165,10 @@ func (c combination) isPossible() bool {
 		return false
 	case c.entrance == byTLS && c.engine == eventLoop:
 		return false
+	case stopReasons[c.state] != "" && r.isStanding():
+		return false // whether a drain closes it is the subject of stopScenarios
 	case c.server == serial && c.neighbour == crowd:
-		return c.pace == "fast" && c.state != draining // the pauses would add up
+		return c.pace == "fast" && stopReasons[c.state] == "" // the pauses would add up
 	}
 	return true
 }
@@ -221,8 +233,8 @@ func matrix() (chosen []combination) {
 		}
 		for _, pair := range best.pairs() {
 			uses[pair]++
-			if pair[0] == string(asleep) || pair[0] == string(justWoken) || pair[0] == string(draining) {
-				uses[pair] += 4 // these states are brief, so their scenarios must start almost at once
+			if s := state(pair[0]); s == asleep || s == justWoken || stopReasons[s] != "" {
+				uses[pair] += 4 // these scenarios cost a cold start
 			}
 		}
 		chosen = append(chosen, best)
@@ -230,9 +242,31 @@ func matrix() (chosen []combination) {
 	return chosen
 }
 
+// matrixScenarios returns the matrix in batches of scenarios that take about the same time.
+func matrixScenarios() (all []scenario) {
+	const batchSize = 6
+	for _, c := range matrix() {
+		all = append(all, c.scenario())
+	}
+	slices.SortStableFunc(all, func(a, b scenario) int { return cmp.Compare(a.planned(), b.planned()) })
+	counts := map[string]int{}
+	for i, s := range all {
+		kind := fmt.Sprint(s.state, s.server)
+		all[i].batchName = fmt.Sprint(s.server, counts[kind]/batchSize)
+		counts[kind]++
+	}
+	return all
+}
+
 func (c combination) scenario() scenario {
 	s := scenario{name: c.exchange + "," + c.pace, setting: c.setting, request: exchanges[c.exchange]}
 	paces[c.pace](&s.request)
+	if c.state == asleep {
+		s.coldStart = time.Second / 2
+	}
+	if s.stop = stopReasons[c.state]; s.stop != "" {
+		s.hold = 2 * time.Second // a drain that ignored the exchange would have stopped the replica by then
+	}
 	if c.engine == http2 { // windows hold less than sockets
 		s.Down.Size = min(s.Down.Size, windowBulkBytes/max(s.Down.Count, 1))
 	}
@@ -273,12 +307,31 @@ type scenario struct {
 	name string
 	request
 	setting
-	earlier    *request      // a request that the same client completes first
-	member     request       // what the neighbours in a crowd do
-	crowdSize  int           // how many of them there are
-	spacing    time.Duration // between the starts of the members, which then do not wait for each other
-	protection string        // the name of the allowed difference that must occur
-	edgeEnv    string        // the settings of an edge that serves only this limit's scenarios
+	before      func(*client) // what the client does first
+	member      request       // what the neighbours in a crowd do
+	crowdSize   int           // how many of them there are
+	spacing     time.Duration // between the starts of the members, which then do not wait for each other
+	protection  string        // the name of the allowed difference that must occur
+	edgeEnv     string        // the settings of an edge that serves only this limit's scenarios
+	batchName   string        // scenarios with the same name and state share a cold start or a stop
+	annotations []string      // of the function, as lines of YAML
+	isolated    bool          // the scenario disturbs the application, so that it needs one of its own on both sides
+	delay       time.Duration // how much longer the request takes because of what came before
+	coldStart   time.Duration // how long a function that is asleep takes to start
+	stop        stopReason    // why the replica must stop during the exchange, if it must
+	hold        time.Duration // how long the end of the response is held back after that, or after a crowd has been sent
+}
+
+// planned returns how long the scenario may take without a sign of progress.
+func (s scenario) planned() time.Duration {
+	return max(s.duration(), s.member.duration()) + s.delay + s.coldStart + s.hold
+}
+
+// pauseTime returns how much of the request's duration is spent waiting.
+func (r request) pauseTime() time.Duration {
+	r.Up.Size = 0
+	r.Down.Size = 0
+	return r.duration()
 }
 
 func (s scenario) fullName() string {

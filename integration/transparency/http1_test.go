@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -49,13 +50,16 @@ func (f flow) framing() []string {
 
 type chunkWriter struct {
 	io.Writer
-	extensionBytes int
+	flow flow
 }
 
 func (w chunkWriter) Write(p []byte) (int, error) {
 	var extension string
-	if w.extensionBytes > 0 {
-		extension = ";" + strings.Repeat("e", w.extensionBytes)
+	if w.flow.Extension > 0 {
+		extension = ";" + strings.Repeat("e", w.flow.Extension)
+	}
+	if w.flow.Blanks {
+		extension = " " + extension
 	}
 	chunk := net.Buffers{fmt.Appendf(nil, "%x%s\r\n", len(p), extension), p, []byte("\r\n")}
 	_, err := chunk.WriteTo(w.Writer)
@@ -132,8 +136,8 @@ func limitBuffer(conn net.Conn) {
 }
 
 // freeze makes one of the suite's own sockets drop all that it receives, like a host that has lost power.
-func freeze(conn net.Conn) (thaw func()) {
-	raw, _ := conn.(*net.TCPConn).SyscallConn()
+func freeze(socket syscall.Conn) (thaw func()) {
+	raw, _ := socket.SyscallConn()
 	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
 	_ = raw.Control(func(fd uintptr) {
 		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)

@@ -13,24 +13,29 @@ var (
 // suffix after a comma.
 var limits = map[string]limit{
 	// The caller's connection.
-	"eventloop.firstRequestTimeout": {probe: silentConnection, engines: onlyLoop},
-	"serve.firstRequestGracePeriod": {probe: silentConnection},
-	"serve.silentConnTimeout":       {probe: silentConnection, protection: "unused connection", engines: onlyHTTP1},
-	"serve.HeaderTimeout":           {probe: pausedHeader, protection: "unused connection", engines: onlyHTTP1},
-	"EDGE_IDLE_TIMEOUT":             {probe: idleConnection, protection: "unused connection"},
-	"serve.minIdleToReclaim":        {probe: idleConnection},
-	"serve.pingIdleTime":            {probe: pausedResponse, engines: onlyHTTP2},
-	"serve.keepAliveSeconds":        {probe: inSeconds(pausedResponse), engines: onlyLoop},
-	"serve.pingTimeout":             {probe: pausedResponse, engines: onlyHTTP2},
-	"serve.defaultMaxStreams":       {probe: overlapping, engines: onlyHTTP2},
-	"EDGE_MAX_CONNECTIONS":          {probe: overlapping, protection: "connections", lowered: 40},
-	"EDGE_CALLER_PERCENT":           {probe: upgradesOfHundred, protection: "share", lowered: 20},
-	"EDGE_MAX_UPGRADED":             {probe: overUpgrade(overlapping), protection: "capacity", lowered: 20},
+	"eventloop.firstRequestTimeout":  {probe: silentConnection, engines: onlyLoop},
+	"serve.firstRequestGracePeriod":  {probe: silentConnection},
+	"serve.silentConnTimeout":        {probe: silentConnection, protection: "unused connection", engines: onlyHTTP1},
+	"serve.HeaderTimeout":            {probe: pausedHeader, protection: "unused connection", engines: onlyHTTP1},
+	"EDGE_IDLE_TIMEOUT":              {probe: idleConnection, protection: "unused connection"},
+	"serve.minIdleToReclaim":         {probe: idleConnection},
+	"serve.pingIdleTime":             {probe: pausedResponse, engines: onlyHTTP2},
+	"serve.keepAliveSeconds":         {probe: times(int(time.Second), pausedResponse), engines: onlyLoop},
+	"serve.pingTimeout":              {probe: pausedResponse, engines: onlyHTTP2},
+	"serve.defaultMaxStreams":        {probe: overlapping, engines: onlyHTTP2},
+	"EDGE_MAX_CONNECTIONS":           {probe: overlapping, protection: "connections", lowered: 40},
+	"EDGE_CALLER_PERCENT":            {probe: upgradesOfHundred, protection: "share", lowered: 20},
+	"EDGE_MAX_UPGRADED":              {probe: overUpgrade(overlapping), protection: "capacity", lowered: 20},
+	"eventloop.maxAcceptsPerTurn":    {probe: simultaneous, engines: onlyLoop},
+	"serve.minRequestsPerDetachment": {probe: alternating, engines: onlyLoop},
+	"serve.maxShortDetachments":      {probe: handovers, engines: onlyLoop},
+	"eventloop.measurementPeriod":    {probe: idleConnection, engines: onlyLoop},
 
 	// Hosts that have vanished.
 	"deadpeer.deadPeerTimeout":         {probe: overUpgrade(frozenClient), protection: "dead peer", engines: onlyLoop},
 	"deadpeer.deadPeerTimeout,replica": {probe: overUpgrade(frozenReplica), protection: "dead peer", engines: onlyLoop},
 	"deadpeer.sweepInterval":           {probe: overUpgrade(frozenClient), engines: onlyLoop},
+	"deadpeer.maxProbeInterval":        {probe: overUpgrade(pausedReplica), isHeavy: true},
 
 	// The request header.
 	"eventloop.partialReadTimeout": {probe: pausedHeader, engines: onlyLoop},
@@ -43,11 +48,20 @@ var limits = map[string]limit{
 	"header.MaxHops":               {probe: hops, protection: "loop", isExact: true},
 
 	// The cold start.
-	"EDGE_PARKED_PER_FUNCTION": {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
-	"EDGE_PARKED_TOTAL":        {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
-	"replica.warmupResponses":  {probe: in(justWoken, simultaneous)},
-	"replica.warmupDuration":   {probe: in(justWoken, lateResponse)},
-	"call.startupGracePeriod":  {probe: in(justWoken, lateResponse)},
+	"call.defaultTimeout,wake":         {probe: slowStart, protection: "cold start"},
+	"call.defaultTimeout,grpc-wake":    {probe: overGRPC(slowStart), protection: "cold start"},
+	"call.defaultTimeout,upgrade-wake": {probe: overUpgrade(slowStart), protection: "cold start", isSingle: true},
+	"call.defaultTimeout,tcp-wake":     {probe: overTCP(slowStart), protection: "cold start over TCP", isSingle: true},
+	"call.maxPreferredWait":            {probe: preferredWait, protection: "cold start", isSingle: true},
+	"call.waitingPageDelay":            {probe: browserWaits, protection: "waiting page", isSingle: true},
+	"wake.maxWakeBackoff":              {probe: slowStart, isSingle: true},
+	"wake.fallbackPollInterval":        {probe: slowStart, isSingle: true},
+	"wake.keepAwakeInterval":           {probe: in(justWoken, lateResponse), isSingle: true},
+	"EDGE_PARKED_PER_FUNCTION":         {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
+	"EDGE_PARKED_TOTAL":                {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
+	"replica.warmupResponses":          {probe: in(justWoken, simultaneous)},
+	"replica.warmupDuration":           {probe: in(justWoken, lateResponse)},
+	"call.startupGracePeriod":          {probe: in(justWoken, lateResponse)},
 
 	// The replica's connection.
 	"upstream.idleConnTimeout":     {probe: idleConnection},
@@ -55,6 +69,21 @@ var limits = map[string]limit{
 	"proxy.maxBoundConns":          {probe: withLogin(simultaneous), engines: onlyHTTP2},
 	"proxy.challengeUploadTimeout": {probe: withLogin(lateIgnoredBody)},
 	"replica.uncapThreshold":       {probe: simultaneous},
+	"upstream.closeGracePeriod":    {probe: idleConnection},
+	"proxy.maxStaleConns":          {probe: staleConnections, engines: onlyHTTP1},
+
+	// A replica whose accept backlog is full.
+	"eventloop.connectTimeout":        {probe: fullBacklog, isSingle: true},
+	"proxy.minBusyDialTimeout":        {probe: fullBacklog, isSingle: true},
+	"upstream.DialTimeout":            {probe: fullBacklog},
+	"upstream.DialTimeout,grpc":       {probe: overGRPC(fullBacklog), isSingle: true},
+	"upstream.DialTimeout,tcp":        {probe: overTCP(fullBacklog), isSingle: true},
+	"replica.dialFailureConfirmDelay": {probe: fullBacklog, isSingle: true},
+	"replica.minSuspicionDuration":    {probe: fullBacklog, isSingle: true},
+	"replica.failureThreshold":        {probe: times(int(time.Second/2), fullBacklog), isSingle: true},
+	"proxy.fullTimeoutEveryNthDial":   {probe: times(int(time.Second/5), fullBacklog), isSingle: true},
+	"upstream.RedialTimeout":          {probe: fullBacklog, isSingle: true},
+	"replica.restartWindow":           {probe: fullBacklog, isSingle: true},
 
 	// The request body.
 	"serve.bodyWaitTimeout":       {probe: pausedUpload, engines: onlyHTTP1},
@@ -71,6 +100,9 @@ var limits = map[string]limit{
 
 	// The response header.
 	"proxy.EventLoopResponseTimeout":      {probe: lateResponse, engines: onlyLoop},
+	"eventloop.deadlineCheckInterval":     {probe: lateResponse, engines: onlyLoop},
+	"eventloop.maxWaitHoldingP":           {probe: lateResponse, engines: onlyLoop},
+	"serve.monitorInterval":               {probe: lateResponse},
 	"call.defaultTimeout":                 {probe: lateResponse, protection: "response timeout"},
 	"upstream.readBufferSize":             {probe: responseHeader},
 	"proxy.MaxEventLoopHeaderBytes":       {probe: responseHeader, engines: onlyLoop},
@@ -91,15 +123,25 @@ var limits = map[string]limit{
 	"upstream.maxChunkLineBytes":      {probe: chunkExtension, protection: "response framing"},
 	"upstream.maxChunkOverhead":       {probe: chunkExtensions, protection: "response framing"},
 	"eventloop.readBufferSize":        {probe: responseBody, engines: onlyLoop},
+	"eventloop.maxReadsPerTurn":       {probe: times(64<<10, responseBody), engines: onlyLoop},
 	"eventloop.halfCloseTimeout":      {probe: pausedResponse, engines: onlyLoop},
 	"EDGE_CALLER_IDLE_TIMEOUT,reader": {probe: pausedReader, protection: "slow reader"},
 
 	// Upgraded connections.
-	"tcprelay.minTunnelBufferBytes":   {probe: overUpgrade(bothBodies)},
-	"tcprelay.maxTunnelBufferBytes":   {probe: overUpgrade(bothBodies)},
-	"tcprelay.largeBufferBytes":       {probe: overUpgrade(bothBodies)},
-	"tcprelay.halfCloseCheckInterval": {probe: overUpgrade(pausedResponse)},
-	"call.defaultTimeout,upgrade":     {probe: overUpgrade(pausedResponse)},
+	"tcprelay.minTunnelBufferBytes":    {probe: overUpgrade(bothBodies)},
+	"tcprelay.maxTunnelBufferBytes":    {probe: overUpgrade(bothBodies)},
+	"tcprelay.largeBufferBytes":        {probe: overUpgrade(bothBodies)},
+	"tcprelay.halfCloseCheckInterval":  {probe: overUpgrade(pausedResponse)},
+	"call.defaultTimeout,upgrade":      {probe: overUpgrade(pausedResponse)},
+	"tcprelay.maxDeliveryPollInterval": {probe: overUpgrade(pausedReader), engines: onlyLoop},
+	"tcprelay.maxBulkBuffers":          {probe: overUpgrade(slowReaders), isHeavy: true},
+
+	// TCP ports.
+	"tcprelay.smallBufferBytes": {probe: overTCP(bothBodies), isSingle: true},
+	"tcprelay.pipeBytes":        {probe: overTCP(unreadBodies), isSingle: true},
+	"tcprelay.maxIdlePipes":     {probe: overTCP(slowReaders), isSingle: true},
+	"tcprelay.maxPipes":         {probe: overTCP(slowReaders), isHeavy: true},
+	"call.defaultTimeout,tcp":   {probe: overTCP(lateResponse), isSingle: true},
 
 	// HTTP/2 streams that nobody reads.
 	"stall.RequestWindow":    {probe: unreadBodies, engines: onlyHTTP2},
@@ -119,6 +161,18 @@ var limits = map[string]limit{
 	"EDGE_CALLER_IDLE_TIMEOUT,grpc":   {probe: overGRPC(pausedUpload)},
 	"bodyrate.MinBytesPerSecond,grpc": {probe: overGRPC(slowUpload(512))},
 	"EDGE_MAX_BODY_BYTES,grpc":        {probe: overGRPC(duplexBody), isHeavy: true},
+	"call.defaultTimeout,explicit": {
+		probe: annotated(overGRPC(lateResponse), httpTimeout(explicitTimeout)), timeout: explicitTimeout,
+		protection: "response timeout", isSingle: true,
+	},
+	"EDGE_CALLER_IDLE_TIMEOUT,explicit": {
+		probe: annotated(overGRPC(pausedUpload), "SlimFaas/CallerIdleTimeout: "+explicitTimeout.String()), timeout: explicitTimeout,
+		protection: "slow upload", isSingle: true,
+	},
+
+	// A replica that must stop, and an edge that shuts down. See also stopScenarios.
+	"replica.defaultSilenceTimeout": {probe: silenceDuringPause, protection: "standing connection"},
+	"EDGE_DRAIN":                    {probe: edgeStops, timeout: edgeDrain, protection: "drain timeout", engines: []engine{eventLoop, http2}},
 
 	// Inherited from net/http.
 	"net/http.bufferBeforeChunkingBytes": {probe: chunkedResponse, inherited: 2 << 10},
@@ -133,50 +187,40 @@ var limits = map[string]limit{
 // notLimits has the other constants and settings of the request path, under the reason why they have no scenario.
 var notLimits = map[string]string{
 	"It is part of an encoding, or a marker.": `
-		tcprelay.finalBit tcprelay.length16 tcprelay.length64 tcprelay.lengthMask tcprelay.maskKeyBytes tcprelay.maskedBit
-		tcprelay.maxFrameHeaderBytes tcprelay.opcodeClose tcprelay.opcodeMask tcprelay.statusBytes
-		tcprelay.statusGoingAway tcprelay.statusServiceRestart
-		upstream.chunkPrefixLen upstream.chunkSuffixLen tcprelay.version2Proxy tcprelay.tcpOverIPv4 tcprelay.tcpOverIPv6
-		upstream.frameHeaderBytes upstream.frameTypeSettings upstream.settingBytes upstream.settingMaxFrameSize
-		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength
-		http1.eachByte http1.maxDigits upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes
-		serve.recordHeaderBytes serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS
-		upstream.codeRefusedStream`,
+		tcprelay.finalBit tcprelay.length16 tcprelay.length64 tcprelay.lengthMask tcprelay.maskKeyBytes
+		tcprelay.maskedBit tcprelay.maxFrameHeaderBytes tcprelay.opcodeClose tcprelay.opcodeMask tcprelay.statusBytes
+		tcprelay.statusGoingAway tcprelay.statusServiceRestart upstream.chunkPrefixLen upstream.chunkSuffixLen
+		tcprelay.version2Proxy tcprelay.tcpOverIPv4 tcprelay.tcpOverIPv6 upstream.frameHeaderBytes
+		upstream.frameTypeSettings upstream.settingBytes upstream.settingMaxFrameSize
+		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength http1.eachByte http1.maxDigits
+		upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes serve.recordHeaderBytes
+		serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS upstream.codeRefusedStream`,
 	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
-		serve.minRequestsPerDetachment serve.maxShortDetachments serve.monitorInterval serve.exhaustionLogInterval
-		eventloop.deadlineCheckInterval eventloop.maxAcceptsPerTurn eventloop.maxReadsPerTurn
-		eventloop.measurementPeriod eventloop.maxWaitHoldingP tcprelay.maxBulkBuffers upstream.closeGracePeriod
-		wake.minWakeBackoff wake.maxWakeBackoff wake.fallbackPollInterval wake.explicitWakeTimeout
-		wake.keepAwakeInterval wake.retryMargin wake.probeInterval wake.maxConcurrentProbes wake.probeTimeout
-		wake.shortConnectTimeout quota.warnInterval ports.maxReportedFailures ports.maxReportedDrops
-		ports.maxReasonBytes ports.dropRetention ports.dropNoticeInterval ports.listenRetryInterval ports.maxListeners
-		stall.warnInterval replica.maxReplicas replica.maxDetails deadpeer.maxProbeInterval
-		stall.maxIntakeBytes stall.intakePeriod stall.intakeTurns stall.maxYielding
-		tcprelay.maxDeliveryPollInterval replica.MaxClients`,
+		serve.exhaustionLogInterval wake.minWakeBackoff wake.explicitWakeTimeout wake.retryMargin wake.probeInterval
+		wake.maxConcurrentProbes wake.probeTimeout wake.shortConnectTimeout quota.warnInterval
+		ports.maxReportedFailures ports.maxReportedDrops ports.maxReasonBytes ports.dropRetention
+		ports.dropNoticeInterval ports.listenRetryInterval ports.maxListeners stall.warnInterval replica.maxReplicas
+		replica.maxDetails stall.maxIntakeBytes stall.intakePeriod stall.intakeTurns stall.maxYielding
+		replica.MaxClients`,
 	"It applies only if the replica fails or cannot be reached, so there is no direct exchange to compare with.": `
-		upstream.DialTimeout upstream.RedialTimeout upstream.maxStaleConns upstream.unreliableTTL proxy.maxStaleConns
-		eventloop.connectTimeout proxy.shutdownNoticeTimeout proxy.shutdownPollInterval proxy.maxReasonBytes
-		proxy.minBusyDialTimeout proxy.fullTimeoutEveryNthDial proxy.acceptDelay call.reconnectDelay call.maxRetryAfter
-		call.crashRetryAfter replica.failureThreshold replica.minSuspicionDuration replica.maxSuspicionDuration
-		replica.restartWindow replica.crashLoopMinCrashes replica.crashLoopMinDuration replica.skipEveryNthSignal
-		replica.timeoutReportWindow replica.dialFailureConfirmDelay proxy.maxRefusals proxy.refusalBackoff`,
+		upstream.maxStaleConns upstream.unreliableTTL proxy.shutdownNoticeTimeout proxy.shutdownPollInterval
+		proxy.maxReasonBytes proxy.acceptDelay call.reconnectDelay call.maxRetryAfter call.crashRetryAfter
+		replica.maxSuspicionDuration replica.crashLoopMinCrashes replica.crashLoopMinDuration
+		replica.skipEveryNthSignal replica.timeoutReportWindow proxy.maxRefusals proxy.refusalBackoff`,
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
 	"It applies only while a replica is being stopped.": `
-		replica.defaultSilenceTimeout replica.stopNoticePollInterval replica.stopNoticeTimeout
-		tcprelay.closeHandshakeTimeout`,
+		replica.stopNoticePollInterval replica.stopNoticeTimeout tcprelay.closeHandshakeTimeout`,
 	"It applies only while the edge shuts down, or has run out of file descriptors.": `
-		EDGE_DRAIN EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout
+		EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout
 		serve.batchCloseTimeout serve.attachTimeout serve.spareDescriptorCount serve.reclaimBatchSize
 		serve.reclaimRetryDelay serve.maxLingeringConns upstream.freeDescriptorTimeout serve.maxChecks
 		serve.requiredChecks serve.maxCount`,
 	"It belongs to a feature that a function or an operator must ask for.": `
-		call.maxPreferredWait call.nonWakingWaitTimeout call.nonWakingPollInterval call.waitingPageDelay
-		call.leasePollInterval shed.minInterval EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW
-		EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER EDGE_ACCESS_LOG_PER_SECOND tcprelay.pipeBytes
-		tcprelay.maxPipes tcprelay.maxIdlePipes tcprelay.smallBufferBytes
-		ports.admissionWaitTimeout ports.admissionPollInterval ports.maxAdmissionWaiters`,
+		call.nonWakingWaitTimeout call.nonWakingPollInterval call.leasePollInterval shed.minInterval
+		EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER
+		EDGE_ACCESS_LOG_PER_SECOND ports.admissionWaitTimeout ports.admissionPollInterval ports.maxAdmissionWaiters`,
 	"It does not apply to sync calls on the public listener.": `
 		serve.IdleTimeout serve.http2WriteByteTimeout serve.readyCheckTimeout replica.runAddressTimeout EDGE_MAX_POLLS
 		EDGE_KEYLESS_MAX_DELAY EDGE_DELIVERIES EDGE_DELIVERY_BYTES EDGE_MAX_ASYNC_BODY EDGE_ASYNC_UPLOADS

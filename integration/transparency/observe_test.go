@@ -2,6 +2,7 @@ package transparency
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -13,11 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/testkit"
 )
-
-// hangMargin is how much longer than planned an exchange may take on an idle machine.
-const hangMargin = 15 * time.Second
 
 // outcomesKey holds the different ways in which the exchange and its crowd ended, such as "200 complete".
 const outcomesKey = "outcomes"
@@ -26,58 +23,60 @@ var lastID atomic.Int64
 
 func newID() string { return strconv.FormatInt(lastID.Add(1), 10) }
 
-// observe runs the scenario, and returns what both ends saw. The application records it in dir under id.
-func (s scenario) observe(ctx context.Context, via route, dir, id string) observation {
+// A trial is one of the two runs of a scenario.
+type trial struct {
+	scenario
+	via route
+	*fixture
+	id       string // names the application's record
+	watchdog *watchdog
+	events
+}
+
+// observe runs the scenario, and returns what both ends saw.
+func (s trial) observe(ctx context.Context) observation {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var lastStart atomic.Pointer[time.Time] // of a request; starting a crowd takes a while on a busy machine
-	lastStart.Store(new(time.Now()))
-	go func() {
-		defer cancel()
-		for notify.Sleep(ctx, time.Second) {
-			late := time.Since(*lastStart.Load()) - s.duration() - s.member.duration()
-			if late > hangMargin && late > testkit.Stretch(hangMargin) {
-				return
-			}
-		}
-	}()
-	c := newClient(ctx, via)
+	defer s.onPause()
+	c := newClient(ctx, s.via)
+	s.addNeighbour(c)
+	if s.before != nil {
+		s.before(c)
+		s.watchdog.noteProgress()
+	}
 	r := s.request
-	r.ID = id
-	r.Group = id
-	other := request{plan: plan{Group: newID()}, grpc: r.grpc}
-	switch s.neighbour {
-	case stalled:
-		other.Up = bodyOf(windowBulkBytes)
-		if via.http2 {
-			other.Up = bodyOf(bulkBytes) // it must also fill the socket to the replica
+	r.ID = s.id
+	r.Group = s.id
+	r.onSent = func() {
+		s.watchdog.noteProgress()
+		s.onWaiting()
+		if s.overlaps() {
+			time.AfterFunc(s.hold, func() { s.openGate(s.id + "-end") })
 		}
-		other.Up.ReadPause = time.Hour
-		go c.do(other)
-		notify.Sleep(ctx, time.Second) // for its body to fill the windows, which neither end can observe
-	case login:
-		other.fields = []string{"Authorization: NTLM alice"}
-		newClient(ctx, via).do(other)
+		if s.pauses() {
+			s.onPause()
+		}
 	}
-	if s.earlier != nil {
-		c.do(*s.earlier)
-	}
-
 	outcomes := make([]string, s.crowdSize+1)
 	member := s.member
-	member.Group = id
+	member.Group = s.id
+	if s.overlaps() {
+		r.Gate = s.id + "-end"
+	}
+	if s.spacing > 0 {
+		member.Gate = r.Gate
+	}
 	if s.crowdSize > 0 && s.spacing == 0 {
 		r.Barrier = len(outcomes)
 		member.Barrier = len(outcomes)
 	}
-	var members sync.WaitGroup
-	for i := range s.crowdSize {
-		members.Go(func() { outcomes[i] = c.do(member).outcome() })
-		notify.Sleep(ctx, max(s.spacing, 2*time.Millisecond)) // a burst of connections would make timers fire
-		lastStart.Store(new(time.Now()))
-	}
+	members := s.startCrowd(c, member, outcomes[:s.crowdSize])
 	seen := c.do(r)
 	members.Wait()
+	isShort := !strings.HasPrefix(seen["response body"], fmt.Sprint(r.Down.length(), " bytes"))
+	if s.stop != "" && isShort && seen.outcome() == "200 complete" {
+		seen["response end"] = "ended early"
+	}
 	outcomes[s.crowdSize] = seen.outcome()
 	slices.Sort(outcomes)
 	seen[outcomesKey] = strings.Join(slices.Compact(outcomes), ", ")
@@ -85,7 +84,7 @@ func (s scenario) observe(ctx context.Context, via route, dir, id string) observ
 		return seen
 	}
 	_ = cluster.Await(ctx, s.Up.duration()+5*time.Second, func() error {
-		runs, record := readRecord(dir, id)
+		runs, record := readRecord(s.dir, s.id)
 		seen["handler runs"] = strconv.Itoa(runs)
 		maps.Copy(seen, record)
 		if record == nil {
@@ -94,6 +93,57 @@ func (s scenario) observe(ctx context.Context, via route, dir, id string) observ
 		return nil
 	})
 	return seen
+}
+
+// startCrowd returns when a member has been sent for each of the outcomes.
+func (s trial) startCrowd(c *client, member request, outcomes []string) *sync.WaitGroup {
+	maxConnecting := 64
+	if c.tls != nil {
+		maxConnecting = 4 // on a busy machine, a burst of handshakes would meet the edge's timeout
+	}
+	connecting := make(chan struct{}, maxConnecting)
+	member.onSent = func() {
+		s.watchdog.noteProgress()
+		<-connecting
+	}
+	var members sync.WaitGroup
+	for i := range outcomes {
+		connecting <- struct{}{}
+		members.Go(func() {
+			outcomes[i] = c.do(member).outcome()
+			s.watchdog.noteProgress()
+		})
+		if s.spacing > 0 {
+			notify.Sleep(c.ctx, s.spacing)
+		}
+	}
+	for range maxConnecting {
+		connecting <- struct{}{}
+	}
+	return &members
+}
+
+// overlaps reports whether a crowd stays open until all of it has been sent.
+func (s scenario) overlaps() bool { return s.hold > 0 && s.stop == "" }
+
+// addNeighbour starts what comes before the scenario's request.
+func (s trial) addNeighbour(c *client) {
+	other := request{plan: plan{Group: newID()}, grpc: s.grpc}
+	switch s.neighbour {
+	case stalled:
+		other.Up = bodyOf(windowBulkBytes)
+		if c.http2 {
+			other.Up = bodyOf(bulkBytes) // it must also fill the socket to the replica
+		}
+		other.Up.ReadPause = time.Hour
+		other.onSent = s.onPause
+		go c.do(other)
+		notify.Sleep(c.ctx, time.Second) // for its body to fill the windows, which neither end can observe
+	case login:
+		other.fields = []string{"Authorization: NTLM alice"}
+		other.onSent = s.onWaiting
+		newClient(c.ctx, s.via).do(other)
+	}
 }
 
 func (o observation) outcome() string {

@@ -39,6 +39,10 @@ type plan struct {
 	Gate string `json:",omitzero"`
 	// Freeze is how long the application's host acknowledges nothing, after the response header.
 	Freeze time.Duration `json:",omitzero"`
+	// Deaf is how long the application ignores new connections after this request, as if its accept backlog were full.
+	Deaf time.Duration `json:",omitzero"`
+	// DropIdle closes the connection after the response, without having announced that.
+	DropIdle bool `json:",omitzero"`
 }
 
 // A flow is one direction of an exchange: Count messages of Size bytes.
@@ -46,12 +50,14 @@ type flow struct {
 	Count, Size int           `json:",omitzero"`
 	Chunked     bool          `json:",omitzero"` // no declared length, and a trailer
 	Gap         time.Duration `json:",omitzero"` // before each message
+	Beat        time.Duration `json:",omitzero"` // before each message, until the gate is open
 	Pause       time.Duration `json:",omitzero"` // before the last message
 	ReadPause   time.Duration `json:",omitzero"` // before the receiver reads
 	SlowRead    time.Duration `json:",omitzero"` // how long the receiver reads at only slowReadRate
 	Trailer     int           `json:",omitzero"` // how much longer than usual the trailer is
 	Extension   int           `json:",omitzero"` // the size of an extension of each chunk
-	beforeLast  func()
+	Blanks      bool          `json:",omitzero"` // between the size of each chunk and its extension
+	isGateOpen  func() bool   // nil if the flow has no gate
 }
 
 func (f flow) length() int { return f.Count * f.Size }
@@ -86,8 +92,8 @@ func (f flow) send(ctx context.Context, w io.Writer) error {
 		if wait > 0 && !notify.Sleep(ctx, wait) {
 			return ctx.Err()
 		}
-		if i == f.Count-1 && f.beforeLast != nil {
-			f.beforeLast()
+		if f.isGateOpen != nil {
+			f.awaitGate(ctx, i == f.Count-1)
 		}
 		if _, err := w.Write(content[i%256:][:f.Size]); err != nil {
 			return err
@@ -95,6 +101,17 @@ func (f flow) send(ctx context.Context, w io.Writer) error {
 	}
 	return nil
 }
+
+// awaitGate holds back the last message until the gate is open, and the others for a Beat.
+func (f flow) awaitGate(ctx context.Context, isLast bool) {
+	if f.Beat > 0 && !f.isGateOpen() {
+		notify.Sleep(ctx, f.Beat)
+	}
+	for isLast && !f.isGateOpen() && notify.Sleep(ctx, gatePollInterval) {
+	}
+}
+
+const gatePollInterval = 250 * time.Millisecond
 
 // receive reads a body to its end, and records it under side, which is "request" or "response".
 func (f flow) receive(ctx context.Context, r io.Reader, seen observation, side string) error {

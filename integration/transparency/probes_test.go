@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -15,11 +16,13 @@ import (
 type limit struct {
 	probe      probe
 	protection string
-	engines    []engine // nil means all
-	inherited  int      // the value, if Go defines it
-	lowered    int      // the value on an edge of its own, for a setting that counts all exchanges of an edge
-	isHeavy    bool     // it moves so much data that it runs only at full size, and on one engine
-	isExact    bool     // probe just below the value and at it, instead of with a margin
+	engines    []engine      // nil means all
+	inherited  int           // the value, if Go defines it
+	lowered    int           // the value on an edge of its own, for a setting that counts all exchanges of an edge
+	timeout    time.Duration // the value that the probe gives a timeout, in place of its default
+	isHeavy    bool          // it takes so much data or time that it runs only at full size, and on one engine
+	isSingle   bool          // it runs on one engine, because all share this code
+	isExact    bool          // probe just below the value and at it, instead of with a margin
 }
 
 // A probe makes a scenario reach amount, which is a size, a count, or a time in nanoseconds.
@@ -36,6 +39,9 @@ func limitScenarios(t *testing.T) (all []scenario) {
 			base.edgeEnv = fmt.Sprint("EDGE_CALLER_PERCENT=100 ", name, "=", value)
 		}
 		value = max(value, l.inherited)
+		if l.timeout > 0 {
+			value = int(l.timeout)
+		}
 		if value == 0 {
 			t.Fatalf("%s has no value", name)
 		}
@@ -55,7 +61,7 @@ func limitScenarios(t *testing.T) (all []scenario) {
 			l.probe(&s, amounts[i])
 			switch {
 			case l.isHeavy && !isFullSize:
-			case l.lowered > 0, l.isHeavy:
+			case l.lowered > 0, l.isHeavy, l.isSingle:
 				all = append(all, s)
 			case l.engines != nil:
 				all = append(all, onEachEngine(s, l.engines...)...)
@@ -150,7 +156,7 @@ func pausedHeader(s *scenario, d int)     { s.headerPause = time.Duration(d) }
 func lateResponse(s *scenario, d int)     { s.HeaderDelay = time.Duration(d) }
 
 func idleConnection(s *scenario, d int) {
-	s.earlier = &request{}
+	s.before = func(c *client) { c.do(request{}) }
 	s.wait = time.Duration(d)
 }
 
@@ -239,22 +245,132 @@ func simultaneous(s *scenario, count int) {
 	s.member = s.request
 }
 
-// overlapping makes a crowd of requests that stay open for some seconds, whether or not the others are admitted.
+// overlapping makes a crowd of requests that stay open until some seconds after the last has been sent, whether or
+// not the others are admitted.
 func overlapping(s *scenario, count int) {
-	s.Down = flow{Count: 1, Size: 1, Pause: callerIdleTimeout / 2}
+	s.Down = flow{Count: 1, Size: 1}
+	s.hold = callerIdleTimeout / 4
 	s.spacing = time.Millisecond
 	simultaneous(s, count)
-}
-
-// inSeconds applies a probe for a time to a constant that counts seconds.
-func inSeconds(p probe) probe {
-	return func(s *scenario, seconds int) { p(s, seconds*int(time.Second)) }
 }
 
 // in applies a probe in another state.
 func in(state state, p probe) probe {
 	return func(s *scenario, amount int) {
 		s.state = state
+		if state == asleep {
+			s.coldStart = callerIdleTimeout / 4
+		}
 		p(s, amount)
 	}
+}
+
+// annotated applies a probe to a function with these annotations.
+func annotated(p probe, annotations ...string) probe {
+	return func(s *scenario, amount int) {
+		s.annotations = annotations
+		p(s, amount)
+	}
+}
+
+// withField adds a field to the request of a probe.
+func withField(line string, p probe) probe {
+	return func(s *scenario, amount int) {
+		p(s, amount)
+		s.fields = append(s.fields, line)
+	}
+}
+
+// overTCP applies a probe to a TCP port.
+func overTCP(p probe) probe {
+	return func(s *scenario, amount int) {
+		s.entrance = byTCP
+		p(s, amount)
+	}
+}
+
+// times applies a probe to a constant that counts units of that size.
+func times(unit int, p probe) probe {
+	return func(s *scenario, count int) { p(s, count*unit) }
+}
+
+// slowStart is a request to a function that takes that long to wake.
+func slowStart(s *scenario, d int) {
+	s.state = asleep
+	s.coldStart = time.Duration(d)
+}
+
+// preferredWait is a slowStart whose caller is willing to wait for ever, although the function's timeout is short.
+var preferredWait = withField("Prefer: wait=86400", annotated(slowStart, httpTimeout(explicitTimeout)))
+
+// explicitTimeout is the value of the timeouts that scenarios set by annotation.
+const explicitTimeout = 10 * time.Second
+
+func httpTimeout(d time.Duration) string {
+	return fmt.Sprintf(`SlimFaas/Configuration: '{"DefaultSync": {"HttpTimeout": %.0f}}'`, d.Seconds())
+}
+
+// browserWaits is a browser's request to a function with a waiting page. No process reliably starts in less than the
+// delay of that page, so on the side below, the function has just been woken.
+func browserWaits(s *scenario, _ int) {
+	s.annotations = []string{`SlimFaas/WaitingPage: "true"`}
+	s.fields = []string{"Accept: text/html", "Sec-Fetch-Mode: navigate"}
+	if s.protection != "" {
+		slowStart(s, int(callerIdleTimeout))
+	} else {
+		s.before = func(c *client) { c.do(request{}) } // waits until this edge knows that the function is ready
+	}
+}
+
+// fullBacklog is a request that needs a new connection while the application accepts none for a while.
+func fullBacklog(s *scenario, d int) {
+	s.isolated = true
+	s.server = recycling
+	s.delay = 2*time.Duration(d) + time.Second // the client repeats its SYN at growing intervals
+	s.before = func(c *client) {
+		other := newClient(c.ctx, c.route)
+		other.do(request{plan: plan{Deaf: time.Duration(d)}})
+	}
+}
+
+// staleConnections is a request after the application has closed that many idle connections.
+func staleConnections(s *scenario, count int) {
+	s.isolated = true
+	s.before = func(c *client) {
+		r := request{plan: plan{Group: newID(), Barrier: count, DropIdle: true}}
+		var others sync.WaitGroup
+		for range count {
+			others.Go(func() { newClient(c.ctx, c.route).do(r) })
+		}
+		others.Wait()
+	}
+}
+
+// alternating is a request after that many on its connection, with an upload among them that the event loop hands over.
+func alternating(s *scenario, count int) {
+	s.before = func(c *client) {
+		for range 2 {
+			for range count {
+				c.do(request{})
+			}
+			c.do(request{plan: plan{Up: chunked}})
+		}
+	}
+}
+
+// handovers is a request after that many uploads on its connection, with few plain requests between them.
+func handovers(s *scenario, count int) {
+	s.before = func(c *client) {
+		for range count {
+			c.do(request{})
+			c.do(request{plan: plan{Up: chunked}})
+		}
+	}
+}
+
+// slowReaders makes a crowd whose responses fill the buffers before anyone reads them.
+func slowReaders(s *scenario, count int) {
+	s.Down = bodyOf(bulkBytes)
+	s.Down.ReadPause = callerIdleTimeout / 4
+	simultaneous(s, count)
 }

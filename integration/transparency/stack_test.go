@@ -53,7 +53,7 @@ type stack struct {
 	*cluster.Cluster
 	*fixture
 	edges []string       // the environment of each edge
-	ports map[string]int // each function's port on the first edge; those on the next two follow
+	ports map[string]int // the first port of each function that has ports
 }
 
 // A fixture is what all stacks share.
@@ -89,26 +89,29 @@ func newFixture(t *testing.T) *fixture {
 	harness.Must(t, os.WriteFile(fx.tlsFile, pair, 0o600))
 
 	for _, server := range servers {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		harness.Must(t, err)
-		t.Cleanup(func() { l.Close() })
-		go (&app{server: server, recordDir: fx.dir}).serve(t.Context(), l)
-		fx.direct[server] = route{address: l.Addr().String()}
+		fx.direct[server] = fx.startApp(t, server)
 	}
 	return fx
 }
 
-// function returns the name of the scenario's function. A limit that counts waiting requests needs its own.
-func (s scenario) function() string {
-	if s.edgeEnv != "" && s.state == asleep {
-		return strings.ToLower(strings.NewReplacer("_", "-", ",", "-").Replace(s.name))
-	}
-	return string(s.state) + "-" + string(s.server)
+// startApp serves the application in this process until the test ends.
+func (fx *fixture) startApp(t *testing.T, server server) route {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	harness.Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	go (&app{server: server, recordDir: fx.dir}).serve(t.Context(), l)
+	return route{address: l.Addr().String()}
 }
 
 // edgeEnvOf returns the environment of the edge that serves a scenario.
 func (fx *fixture) edgeEnvOf(s scenario) string {
 	env := s.edgeEnv
+	if s.stop == forEdgeShutdown {
+		env += fmt.Sprintf(" EDGE_DRAIN=%s SCENARIO='%s'", edgeDrain, s.fullName())
+	}
+	if s.entrance == byTCP {
+		return env
+	}
 	if s.entrance == byTLS {
 		env += fmt.Sprintf(" EDGE_TLS_CERT_FILE='%[1]s' EDGE_TLS_KEY_FILE='%[1]s'", fx.tlsFile)
 	}
@@ -123,6 +126,12 @@ var engineEnv = map[engine]string{fastPath: " EDGE_EVENT_LOOP=false", netHTTP: "
 // plainEdges are the environments of the first edges, which open the functions' ports.
 var plainEdges = []string{"", engineEnv[fastPath], engineEnv[netHTTP]}
 
+// A function has an HTTP port on each of the plainEdges, and then a TCP port on the first.
+const (
+	tcpPortOffset    = 3
+	portsPerFunction = 4
+)
+
 // start starts a stack for the scenarios, and waits until each edge can reach the functions that are awake.
 func (fx *fixture) start(t *testing.T, scenarios []scenario) *stack {
 	st := &stack{fixture: fx, edges: slices.Clone(plainEdges), ports: map[string]int{}}
@@ -133,30 +142,30 @@ func (fx *fixture) start(t *testing.T, scenarios []scenario) *stack {
 			st.edges = append(st.edges, env)
 		}
 	}
-	self, err := filepath.Abs(os.Args[0])
-	harness.Must(t, err)
-	firstPort := cluster.ReservePortRange(t, len(plainEdges)*len(functions))
-	var manifest strings.Builder
-	for i, name := range slices.Sorted(maps.Keys(functions)) {
-		st.ports[name] = firstPort + len(plainEdges)*i
-		fmt.Fprintf(&manifest, `  %[1]s:
-    command: [%[2]q]
-    environment: {TRANSPARENCY_RECORDS: %[3]q, TRANSPARENCY_SERVER: %[4]s, TRANSPARENCY_GATE: %[8]q}
-    annotations:
-      SlimFaas/Host: %[1]s.example.com
-      SlimFaas/Listen: "%[5]d,%[6]d,%[7]d"
-`, name, self, fx.dir, functions[name].server, st.ports[name], st.ports[name]+1, st.ports[name]+2,
-			functions[name].startGate())
-		if !functions[name].startsAsleep() {
-			manifest.WriteString("      SlimFaas/ReplicasMin: \"1\"\n")
+	for _, s := range scenarios {
+		if s.entrance == byPort || s.entrance == byTCP {
+			st.ports[s.function()] = 0
 		}
 	}
+	firstPort := cluster.ReservePortRange(t, portsPerFunction*len(st.ports))
+	for i, name := range slices.Sorted(maps.Keys(st.ports)) {
+		st.ports[name] = firstPort + portsPerFunction*i
+	}
+	var manifest string
+	for name, s := range functions {
+		if s.stop == forGroup {
+			s.annotations = append(slices.Clone(s.annotations), "SlimFaas/ExclusiveGroup: "+name)
+			manifest += st.manifestOf(t, s.rival(), s)
+		}
+		manifest += st.manifestOf(t, name, s)
+	}
 	st.Cluster = cluster.Start(t, cluster.Options{
-		Queues: 1, Edges: len(st.edges), Ports: 60, NoRestart: true, Programs: basePrograms, Functions: manifest.String(),
-		Env: []string{"EDGE_PUBLIC_ADDRESS=127.0.0.1:0"}, Prelude: map[string]string{"edge": st.edgeScript()},
+		Queues: 1, Edges: len(st.edges), Ports: 2 * len(functions), NoRestart: true, Programs: basePrograms,
+		Functions: manifest, Env: []string{"EDGE_PUBLIC_ADDRESS=127.0.0.1:0"},
+		Prelude: map[string]string{"edge": st.edgeScript()},
 	})
 	for name, s := range functions {
-		if !s.startsAsleep() {
+		if !s.needsBatch() {
 			harness.WaitForReadyReplicas(st.Cluster, name, 1)
 		}
 	}
@@ -164,17 +173,27 @@ func (fx *fixture) start(t *testing.T, scenarios []scenario) *stack {
 	return st
 }
 
-// startGate returns the gate that holds the function's start until the requests for it are waiting.
-func (s scenario) startGate() string {
-	if s.state != asleep {
-		return ""
-	} else if s.edgeEnv != "" {
-		return s.function()
+// manifestOf returns the entry of a function that serves the scenario.
+func (st *stack) manifestOf(t *testing.T, name string, s scenario) string {
+	self, err := filepath.Abs(os.Args[0])
+	harness.Must(t, err)
+	annotations := append([]string{"SlimFaas/Host: " + name + ".example.com"}, s.annotations...)
+	if port, ok := st.ports[name]; ok {
+		annotations = append(annotations,
+			fmt.Sprintf(`SlimFaas/Listen: "%d,%d,%d,%d/tcp"`, port, port+1, port+2, port+tcpPortOffset))
 	}
-	return string(asleep)
+	if s.needsBatch() {
+		annotations = append(annotations, `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "5"`)
+	} else {
+		annotations = append(annotations, `SlimFaas/ReplicasMin: "1"`)
+	}
+	return fmt.Sprintf(`  %s:
+    command: [%q]
+    environment: {TRANSPARENCY_RECORDS: %q, TRANSPARENCY_SERVER: %s, TRANSPARENCY_GATE: %q}
+    annotations:
+      %s
+`, name, self, st.dir, s.server, s.startGate(), strings.Join(annotations, "\n      "))
 }
-
-func (s scenario) startsAsleep() bool { return s.state == asleep || s.state == justWoken }
 
 // edgeScript returns the shell code that starts each edge with its environment.
 func (st *stack) edgeScript() string {
@@ -189,6 +208,9 @@ func (st *stack) edgeScript() string {
 			var ports []string
 			for _, first := range st.ports {
 				ports = append(ports, strconv.Itoa(first+i))
+				if i == 0 {
+					ports = append(ports, strconv.Itoa(first+tcpPortOffset))
+				}
 			}
 			env += " EDGE_LISTEN_PORTS=" + strings.Join(ports, ",")
 		}
@@ -203,7 +225,7 @@ func (st *stack) awaitEdges(t *testing.T, scenarios []scenario) {
 	for _, s := range scenarios {
 		via := st.route(s)
 		key := [2]string{via.address, s.function()}
-		if s.startsAsleep() || done[key] {
+		if s.needsBatch() || done[key] {
 			continue
 		}
 		done[key] = true
@@ -232,6 +254,8 @@ func (st *stack) route(s scenario) route {
 	case byPort:
 		via.host = "localhost"
 		via.address = fmt.Sprint("127.0.0.1:", st.ports[s.function()]+st.edgeIndex(s))
+	case byTCP:
+		via.address = fmt.Sprint("127.0.0.1:", st.ports[s.function()]+tcpPortOffset)
 	case byTLS:
 		via.tls = &tls.Config{RootCAs: st.tlsRoots, ServerName: via.host}
 	}

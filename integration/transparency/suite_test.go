@@ -1,25 +1,21 @@
 package transparency
 
 import (
+	"cmp"
 	"context"
 	"net"
-	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
-
-	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("TRANSPARENCY_RECORDS"); dir != "" {
 		a := &app{server: server(os.Getenv("TRANSPARENCY_SERVER")), recordDir: dir}
-		a.awaitGate(context.Background(), os.Getenv("TRANSPARENCY_GATE"))
+		a.startGate = os.Getenv("TRANSPARENCY_GATE")
 		l, err := net.Listen("tcp", "127.0.0.1:"+os.Getenv("PORT"))
 		if err != nil {
 			panic(err)
@@ -29,157 +25,85 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func allScenarios(t *testing.T) []scenario {
+	return slices.Concat(matrixScenarios(), limitScenarios(t), stopScenarios(),
+		details(), preferScenarios(), tcpScenarios())
+}
+
 // TestTransparency runs all scenarios side by side, because they mostly wait.
 func TestTransparency(t *testing.T) {
-	all := slices.Concat(details(), limitScenarios(t))
-	for _, c := range matrix() {
-		all = append(all, c.scenario())
-	}
-	slices.SortStableFunc(all, func(a, b scenario) int { return int((b.duration() - a.duration()) / time.Second) })
-	byState := map[state][]scenario{}
-	for _, s := range all {
-		byState[s.state] = append(byState[s.state], s)
-	}
+	all := allScenarios(t)
 	fx := newFixture(t)
-	down := fx.start(t, byState[controlDown])
+	isDown := func(s scenario) bool { return s.state == controlDown }
+	withoutControl := slices.DeleteFunc(slices.Clone(all), func(s scenario) bool { return !isDown(s) })
+	withControl := slices.DeleteFunc(all, isDown)
+	down := fx.start(t, withoutControl)
 	down.Kill("scaler-0")
 	down.Kill("queue-0")
-	all = slices.DeleteFunc(all, func(s scenario) bool { return s.state == controlDown })
-	up := fx.start(t, append(all, stalledReadersScenario))
+	up := fx.start(t, append(withControl, stalledReadersScenario))
 
-	var running sync.WaitGroup
-	longCount := slices.IndexFunc(byState[warm], func(s scenario) bool { return s.duration() < outlasting*7/6 })
-	up.launch(t, &running, byState[warm][:longCount])
-	up.launch(t, &running, byState[asleep])
-	fx.openGate(t, string(asleep))
-	harness.Sleep(time.Second) // for the requests that were held
-	up.launchAndDrain(t, &running, byState[draining])
-	up.wake(t)
-	up.launch(t, &running, byState[justWoken])
-	down.launch(t, &running, byState[controlDown])
-	up.launch(t, &running, byState[warm][longCount:])
+	batches := slices.Concat(down.batches(withoutControl), up.batches(withControl))
+	slices.SortStableFunc(batches, func(a, b *batch) int { return cmp.Compare(b.planned(), a.planned()) })
+	l := newLauncher(t)
+	for _, b := range batches {
+		l.launch(b)
+	}
 	t.Run(stalledReadersScenario.fullName(), up.checkMemory)
-	running.Wait()
+	l.running.Wait()
 }
 
-// launch starts the scenarios one by one. Those that share an edge of their own run in turn.
-func (st *stack) launch(t *testing.T, running *sync.WaitGroup, scenarios []scenario) {
-	turns := map[string]chan struct{}{}
-	for _, s := range scenarios {
-		previous := turns[s.edgeEnv]
-		done := make(chan struct{})
-		if s.edgeEnv != "" {
-			turns[s.edgeEnv] = done
-		}
-		running.Go(func() {
-			defer close(done)
-			if previous != nil {
-				<-previous
-			}
-			st.run(t, s, newID())
-		})
-		yield(done)
-	}
-}
-
-// yield waits until the machine has digested the start of a scenario. A burst of starts would make timers fire.
-func yield(done <-chan struct{}) {
-	const interval = 20 * time.Millisecond
-	for range 20 {
-		startedAt := time.Now()
-		select {
-		case <-done:
-			return
-		case <-time.After(interval):
-		}
-		if time.Since(startedAt) < interval*5/4 {
-			return
-		}
-	}
-}
-
-// launchAndDrain pauses the functions when the requests have reached them, and only then lets the responses end.
-func (st *stack) launchAndDrain(t *testing.T, running *sync.WaitGroup, scenarios []scenario) {
-	var arriving sync.WaitGroup
-	for _, s := range scenarios {
-		s.Gate = string(draining)
-		id := newID()
-		ctx, ended := context.WithCancel(t.Context())
-		running.Go(func() {
-			defer ended()
-			st.run(t, s, id)
-		})
-		arriving.Go(func() {
-			_ = cluster.Poll(ctx, callerIdleTimeout, func() error {
-				_, err := os.Stat(filepath.Join(st.dir, id))
-				return err
-			})
-		})
-		yield(ctx.Done())
-	}
-	arriving.Wait()
-	for _, function := range functionsIn(draining) {
-		if code, body, err := st.Do(0, http.MethodPut, "/pause/"+function, nil, nil); err != nil || code >= 300 {
-			t.Errorf("pausing %s: %d %s %v", function, code, body, err)
-		}
-	}
-	for _, function := range functionsIn(draining) {
-		st.Eventually(hangMargin, function+" takes no new requests", func() error {
-			code, body, err := st.Get(0, "/function/"+function)
-			return harness.CheckStatus(code, http.StatusServiceUnavailable, body, err)
-		})
-	}
-	running.Go(func() {
-		harness.Sleep(2 * time.Second) // a drain that ignored these requests would have stopped the replicas by now
-		st.openGate(t, string(draining))
-	})
-}
-
-func (fx *fixture) openGate(t *testing.T, name string) {
-	if err := os.WriteFile(filepath.Join(fx.dir, name), nil, 0o600); err != nil {
-		t.Error(err)
-	}
-}
-
-// wake returns as soon as the functions of the state justWoken are ready.
-func (st *stack) wake(t *testing.T) {
-	var waking sync.WaitGroup
-	for _, function := range functionsIn(justWoken) {
-		waking.Go(func() {
-			code, body, err := st.Do(0, http.MethodPost, "/wake-function/"+function+"?wait=30s", nil, nil)
-			if err != nil || code >= 300 {
-				t.Errorf("waking %s: %d %s %v", function, code, body, err)
-			}
-		})
-	}
-	waking.Wait()
-}
-
-func functionsIn(state state) (names []string) {
-	for _, server := range servers {
-		names = append(names, scenario{setting: setting{server: server, state: state}}.function())
-	}
-	return names
-}
-
-// run compares a scenario through the edge with the same scenario without it.
-func (st *stack) run(t *testing.T, s scenario, id string) {
-	t.Run(s.fullName(), func(t *testing.T) {
-		via := st.route(s)
-		if s.startGate() == s.function() {
-			defer time.AfterFunc(callerIdleTimeout/2, func() { st.openGate(t, s.function()) }).Stop()
-		}
-		direct := make(chan observation, 1)
-		go func() {
-			direct <- s.observe(t.Context(), route{address: st.direct[s.server].address, host: via.host}, st.dir, newID())
-		}()
-		got := s.observe(t.Context(), via, st.dir, id)
-		want := <-direct
-		if !s.Abort && (strings.Contains(want[outcomesKey], "cut") || strings.Contains(want[outcomesKey], "hung")) {
-			t.Fatalf("the scenario fails without the edge: %s %s", want[outcomesKey], want[errorKey])
-		}
-		for _, text := range s.forbiddenDifferences(want, got) {
-			t.Error(text)
+// compare compares a scenario through the edge with the same scenario without it.
+func (b *batch) compare(t *testing.T, s scenario, e events) {
+	b.waking.Do(func() {
+		b.isSelected.Store(true)
+		if s.needsBatch() && s.state != asleep {
+			b.wake(t, s)
 		}
 	})
+	if s.stop != "" {
+		s.Gate = newID() + "-end"
+	}
+	ctx := b.watchdog.watch(t.Context(), b.planned())
+	var busyCount atomic.Int32
+	busyCount.Store(2)
+	pause := func() {
+		if busyCount.Add(-1) == 0 {
+			e.onPause()
+		}
+	}
+	through := trial{scenario: s, fixture: b.fixture, via: b.route(s), id: newID(), watchdog: &b.watchdog, events: e}
+	through.onPause = sync.OnceFunc(pause)
+	direct := through
+	direct.id = newID()
+	direct.events = events{onPause: sync.OnceFunc(pause), onWaiting: func() {}}
+	direct.via = b.direct[s.server]
+	if s.isolated {
+		direct.via = b.startApp(t, s.server)
+	}
+	direct.via.host = through.via.host
+
+	var others sync.WaitGroup
+	var want observation
+	others.Go(func() { want = direct.observe(ctx) })
+	b.openCount.Add(1)
+	whileOpen, ended := context.WithCancel(ctx)
+	if s.stop != "" {
+		others.Go(func() { b.holdDuringStop(whileOpen, through) })
+	} else if s.state == restarting {
+		others.Go(e.onArrival)
+	}
+	got := through.observe(ctx)
+	b.openCount.Add(-1)
+	ended()
+	others.Wait()
+	if !s.Abort && (strings.Contains(want[outcomesKey], "cut") || strings.Contains(want[outcomesKey], "hung")) {
+		t.Fatalf("the scenario fails without the edge: %s %s", want[outcomesKey], want[errorKey])
+	}
+	for _, text := range s.forbiddenDifferences(want, got) {
+		t.Error(text)
+	}
+	if t.Failed() && s.state != controlDown {
+		_, explanation, _ := b.Get(0, "/explain/"+s.function())
+		t.Logf("%.1000s", explanation)
+	}
 }
