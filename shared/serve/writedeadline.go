@@ -11,10 +11,13 @@ import (
 type slidingDeadline struct {
 	isEnabled bool // set before the first request
 
-	mu        sync.Mutex // guards the fields below
-	timer     *time.Timer
+	mu        sync.Mutex    // guards the fields below
 	timeout   time.Duration // how long the client may stall; 0 without a pending deadline
 	expiresAt time.Time
+	// timer keeps running when the deadline is cleared or moved on, which HTTP/2 does for every write.
+	timer             *time.Timer
+	timerFiresAt      time.Time // zero unless timer is running
+	socketHasDeadline bool
 }
 
 // SetWriteDeadline implements net.Conn.
@@ -25,28 +28,46 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stopLocked()
-	if t.IsZero() {
-		return c.TCPConn.SetWriteDeadline(t)
+	d.timeout = 0
+	if !t.IsZero() {
+		timeout := time.Until(t)
+		if timeout <= 0 || c.closed.Load() {
+			d.socketHasDeadline = true
+			return c.TCPConn.SetWriteDeadline(t)
+		}
+		d.timeout = timeout
+		d.expiresAt = t
+		c.checkWriteDeadlineBy(t)
 	}
-	timeout := time.Until(t)
-	if timeout <= 0 || c.closed.Load() {
-		return c.TCPConn.SetWriteDeadline(t)
+	if !d.socketHasDeadline {
+		return nil
 	}
-	d.timeout = timeout
-	d.expiresAt = t
-	if d.timer == nil {
-		d.timer = time.AfterFunc(timeout, c.checkWriteDeadline)
-	} else {
-		d.timer.Reset(timeout)
-	}
+	d.socketHasDeadline = false
 	return c.TCPConn.SetWriteDeadline(time.Time{})
 }
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {
-	c.writeDeadline.stop()
+	d := &c.writeDeadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.timeout = 0
+	d.socketHasDeadline = !t.IsZero()
 	return c.TCPConn.SetDeadline(t)
+}
+
+// checkWriteDeadlineBy makes checkWriteDeadline run at t or earlier. c.writeDeadline.mu must be held.
+func (c *conn) checkWriteDeadlineBy(t time.Time) {
+	d := &c.writeDeadline
+	switch {
+	case d.timer == nil:
+		d.timer = time.AfterFunc(time.Until(t), c.checkWriteDeadline)
+	case d.timerFiresAt.IsZero() || t.Before(d.timerFiresAt):
+		d.timer.Reset(time.Until(t))
+	default:
+		return
+	}
+	d.timerFiresAt = t
 }
 
 // checkWriteDeadline moves the deadline on if the client has accepted output in time, and otherwise fails the writes.
@@ -54,27 +75,29 @@ func (c *conn) checkWriteDeadline() {
 	d := &c.writeDeadline
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.timeout == 0 || time.Now().Before(d.expiresAt) {
-		return // the deadline was changed as the timer fired
-	}
-	var remaining time.Duration
-	withSocket(c, func(fd uintptr) { remaining = timeUntilStalled(fd, d.timeout) })
-	if remaining > 0 {
-		d.timer.Reset(remaining)
+	d.timerFiresAt = time.Time{}
+	if d.timeout == 0 {
 		return
 	}
+	remaining := time.Until(d.expiresAt)
+	if remaining <= 0 {
+		withSocket(c, func(fd uintptr) { remaining = timeUntilStalled(fd, d.timeout) })
+	}
+	if remaining > 0 {
+		c.checkWriteDeadlineBy(time.Now().Add(remaining))
+		return
+	}
+	d.socketHasDeadline = true
 	_ = c.TCPConn.SetWriteDeadline(d.expiresAt) // fails only if closed, and then so do the writes
 }
 
+// stop releases the timer of a connection that is being closed.
 func (d *slidingDeadline) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stopLocked()
-}
-
-func (d *slidingDeadline) stopLocked() {
-	if d.timeout != 0 {
-		d.timeout = 0
+	d.timeout = 0
+	d.timerFiresAt = time.Time{}
+	if d.timer != nil {
 		d.timer.Stop()
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -25,7 +24,7 @@ func (a *API) InternalHandler() http.Handler {
 }
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
-	if grpcwire.IsCall(r) {
+	if r.ProtoMajor == 2 {
 		growStack()
 	}
 	info := &RequestInfo{}
@@ -37,7 +36,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener b
 	a.runHandler(r, info, a.dispatch)
 }
 
-// growStack gives the goroutine of a gRPC call, which is new, the stack that the call needs. The runtime
+// growStack gives the goroutine of an HTTP/2 stream, which is new, the stack that a call needs. The runtime
 // would otherwise double the stack several times, and copy and adjust a deep chain of frames each time.
 //
 //go:noinline
