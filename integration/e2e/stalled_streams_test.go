@@ -176,11 +176,18 @@ func TestOneCallerHolds250StalledUploads(t *testing.T) {
 }
 
 func TestStalledStreamsStayWithinBudget(t *testing.T) {
-	const streamsPerConn = 100 // half of each kind
-	streamsPerKind := 200
-	if os.Getenv("SLIMFAAS_FULL") == "1" {
-		streamsPerKind = 2000
+	if os.Getenv("SLIMFAAS_FULL") != "1" {
+		testStalledStreams(t, 200, 4, 400)
+		return
 	}
+	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, 2000, 40, 400) })
+	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, 2000, 400, 400) })
+	// These take 140 MiB while idle, and each gRPC call needs its own connection to the replica.
+	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, 2000, 4000, 700) })
+}
+
+// testStalledStreams offers gRPC responses that nobody reads, and as many uploads to a function that never starts.
+func testStalledStreams(t *testing.T, streamsPerKind, connCount, maxMiB int) {
 	f := startStallFixture(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var streams sync.WaitGroup
@@ -190,31 +197,33 @@ func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	feeds := make(chan io.Reader, streamsPerKind)
 	modestCaller := f.connect("127.0.0.77")
 	f.echo(modestCaller)
-	for i := range 2 * streamsPerKind / streamsPerConn {
-		conn := f.connect(fmt.Sprint("127.0.0.", 66+i%4))
-		for range streamsPerConn / 2 {
-			streams.Go(func() {
-				// An error means that the stream was reset before its header was read.
-				if resp, err := f.post(ctx, conn, "app/feed", "application/grpc", strings.NewReader("x")); err == nil {
-					feeds <- resp.Body
+	conns := make([]*http.ClientConn, connCount)
+	for i := range conns {
+		conns[i] = f.connect(fmt.Sprint("127.0.0.", 66+i%4))
+	}
+	for i := range streamsPerKind {
+		streams.Go(func() {
+			// An error means that the stream was reset before its header was read.
+			resp, err := f.post(ctx, conns[i%connCount], "app/feed", "application/grpc", strings.NewReader("x"))
+			if err == nil {
+				feeds <- resp.Body
+			}
+		})
+		streams.Go(func() {
+			resp, err := f.post(ctx, conns[(streamsPerKind+i)%connCount], "never/x", "text/plain", endlessBody{})
+			if err != nil {
+				if ctx.Err() == nil {
+					t.Errorf("an upload failed without a response: %v", err)
 				}
-			})
-			streams.Go(func() {
-				resp, err := f.post(ctx, conn, "never/x", "text/plain", endlessBody{})
-				if err != nil {
-					if ctx.Err() == nil {
-						t.Errorf("an upload failed without a response: %v", err)
-					}
-					return
-				}
-				defer resp.Body.Close()
-				body, _ := io.ReadAll(resp.Body)
-				if ctx.Err() == nil && (resp.StatusCode != 503 || !strings.Contains(string(body), "EDGE_MAX_STALLED_BYTES")) {
-					t.Errorf("an upload got %d %s", resp.StatusCode, body)
-				}
-				refusedCount.Add(1)
-			})
-		}
+				return
+			}
+			defer resp.Body.Close()
+			body, _ := io.ReadAll(resp.Body)
+			if ctx.Err() == nil && (resp.StatusCode != 503 || !strings.Contains(string(body), "EDGE_MAX_STALLED_BYTES")) {
+				t.Errorf("an upload got %d %s", resp.StatusCode, body)
+			}
+			refusedCount.Add(1)
+		})
 	}
 	excess := 2*streamsPerKind - stalledStreamCapacity
 	var slowestCall time.Duration
@@ -238,8 +247,8 @@ func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	peak := f.peakMiB()
 	t.Logf("%d streams offered, %d evicted, %d of them uploads with 503; peak memory %d MiB",
 		2*streamsPerKind, excess+1, refusedCount.Load(), peak)
-	if peak >= 400 && !edgeHasRaceDetector() {
-		t.Errorf("the edge used %d MiB, want less than 400", peak)
+	if peak >= maxMiB && !edgeHasRaceDetector() {
+		t.Errorf("the edge used %d MiB, want less than %d", peak, maxMiB)
 	}
 
 	// Every evicted stream ends for its caller, instead of hanging.
