@@ -317,7 +317,7 @@ func newProxyCall(
 	}
 	return proxy.Call{
 		Path: info.Subpath, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
-		Start: startedAt, InitialLease: firstLease, Port: info.Port,
+		Start: startedAt, InitialLease: firstLease, Port: info.Port, Client: info.Caller.Addr,
 		FailoverTimeout:      failoverTimeout,
 		HeaderTimeout:        timeout,
 		LiftBodyLimit:        info.LiftBodyLimit,
