@@ -154,7 +154,9 @@ func TestWatchClosesWebSockets(t *testing.T) {
 // signalApp responds with its name and PID, and logs the signal that stops it.
 const signalApp = `const name = process.argv[2]
 require('node:http').createServer((req, res) => res.end(name + ' ' + process.pid)).listen(process.env.PORT)
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { console.log(name, 'got', signal); process.exit() })
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, () => { console.log(name, 'got', signal); process.exit() })
+}
 `
 
 func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
