@@ -234,15 +234,18 @@ func (c *Cluster) Run() {
 		}
 		_ = c.supervisorCmd.Wait()
 	}()
-	select {
-	case <-ready:
-		c.ReadyAfter = time.Since(startedAt)
-		c.trackProcesses()
-	case <-exited:
-		c.t.Fatalf("bin/local ended before it was ready:\n%s", c.Output())
-	case <-time.After(60 * time.Second):
-		c.t.Fatalf("bin/local was not ready after 60 s:\n%s", c.Output())
+	for time.Since(startedAt) < testkit.Stretch(time.Minute) {
+		select {
+		case <-ready:
+			c.ReadyAfter = time.Since(startedAt)
+			c.trackProcesses()
+			return
+		case <-exited:
+			c.t.Fatalf("bin/local ended before it was ready:\n%s", c.Output())
+		case <-time.After(time.Second):
+		}
 	}
+	c.t.Fatalf("bin/local was not ready after %v:\n%s", time.Since(startedAt).Round(time.Second), c.Output())
 }
 
 // Stop sends sig to bin/local and waits for it to exit. It does nothing if bin/local is not running.

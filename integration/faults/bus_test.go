@@ -114,10 +114,12 @@ func TestChaosB1BusOutage(t *testing.T) {
 	t.Logf("%d warm calls in %v without the bus; from 202 to the function: with the bus %v, just cut %v, without %v",
 		calls.Load(), time.Since(cutAt).Round(time.Second), latenciesWithBus, firstLatencyAfterCut, latenciesWithoutBus)
 	extraDelay := testkit.Percentile(latenciesWithoutBus, 100) - testkit.Percentile(latenciesWithBus, 50)
-	if limit := queuePollInterval + time.Second; extraDelay > limit { // allow a second for the function to start
+	startTime := testkit.Stretch(time.Second) // allowed for the function to start
+	if limit := queuePollInterval + startTime; extraDelay > limit {
 		t.Errorf("without the bus work was late by %v, want ≤ %v", extraDelay, limit)
 	}
-	if limit := queuePollInterval + 4*time.Second; firstLatencyAfterCut-testkit.Percentile(latenciesWithBus, 50) > limit {
+	firstExtraDelay := firstLatencyAfterCut - testkit.Percentile(latenciesWithBus, 50)
+	if limit := queuePollInterval + 3*time.Second + startTime; firstExtraDelay > limit {
 		t.Errorf("right after the cut work was late by %v, want ≤ %v", firstLatencyAfterCut, limit)
 	}
 	for i := range 2*rounds + 1 {
