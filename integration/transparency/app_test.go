@@ -214,6 +214,7 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	}
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%s", code, http.StatusText(code), joinLines(header))
 	if p.Freeze > 0 {
+		_, _ = r.Peek(1) // acknowledges the header, whose retransmissions would be signs of life
 		thaw := freeze(conn.(*net.TCPConn))
 		notify.Sleep(ctx, p.Freeze)
 		thaw()

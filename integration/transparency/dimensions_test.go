@@ -275,7 +275,9 @@ func (c combination) scenario() scenario {
 	}
 	if c.neighbour == crowd {
 		s.crowdSize = 12 // more than a replica gets during its warm-up
-		if c.pace == "fast" && isFullSize {
+		// The upload of a duplex exchange stalls until its turn. On a busy machine, that can take minutes.
+		stallsInTurn := c.server == serial && s.Duplex && !s.isUnlimited()
+		if c.pace == "fast" && isFullSize && !stallsInTurn {
 			s.crowdSize = 200
 		}
 		s.member = s.request

@@ -134,13 +134,11 @@ var limits = map[string]limit{
 	"tcprelay.halfCloseCheckInterval":  {probe: overUpgrade(pausedResponse)},
 	"call.defaultTimeout,upgrade":      {probe: overUpgrade(pausedResponse)},
 	"tcprelay.maxDeliveryPollInterval": {probe: overUpgrade(pausedReader), engines: onlyLoop},
-	"tcprelay.maxBulkBuffers":          {probe: overUpgrade(slowReaders), isHeavy: true},
 
 	// TCP ports.
 	"tcprelay.smallBufferBytes": {probe: overTCP(bothBodies), isSingle: true},
 	"tcprelay.pipeBytes":        {probe: overTCP(unreadBodies), isSingle: true},
 	"tcprelay.maxIdlePipes":     {probe: overTCP(slowReaders), isSingle: true},
-	"tcprelay.maxPipes":         {probe: overTCP(slowReaders), isHeavy: true},
 	"call.defaultTimeout,tcp":   {probe: overTCP(lateResponse), isSingle: true},
 
 	// HTTP/2 streams that nobody reads.
@@ -207,6 +205,8 @@ var notLimits = map[string]string{
 		proxy.maxReasonBytes proxy.acceptDelay call.reconnectDelay call.maxRetryAfter call.crashRetryAfter
 		replica.maxSuspicionDuration replica.crashLoopMinCrashes replica.crashLoopMinDuration
 		replica.skipEveryNthSignal replica.timeoutReportWindow proxy.maxRefusals proxy.refusalBackoff`,
+	"It only changes how bytes are copied, and reaching it would exhaust the kernel's memory for sockets.": `
+		tcprelay.maxBulkBuffers tcprelay.maxPipes`,
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,

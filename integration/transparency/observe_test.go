@@ -47,6 +47,7 @@ func (s trial) observe(ctx context.Context) observation {
 	r := s.request
 	r.ID = s.id
 	r.Group = s.id
+	r.Up.onMessage = s.watchdog.noteProgress
 	r.onSent = func() {
 		s.watchdog.noteProgress()
 		s.onWaiting()

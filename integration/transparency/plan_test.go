@@ -57,6 +57,7 @@ type flow struct {
 	Trailer     int           `json:",omitzero"` // how much longer than usual the trailer is
 	Extension   int           `json:",omitzero"` // the size of an extension of each chunk
 	Blanks      bool          `json:",omitzero"` // between the size of each chunk and its extension
+	onMessage   func()        // if not nil, it is called before each message is sent
 	isGateOpen  func() bool   // nil if the flow has no gate
 }
 
@@ -94,6 +95,9 @@ func (f flow) send(ctx context.Context, w io.Writer) error {
 		}
 		if f.isGateOpen != nil {
 			f.awaitGate(ctx, i == f.Count-1)
+		}
+		if f.onMessage != nil {
+			f.onMessage()
 		}
 		if _, err := w.Write(content[i%256:][:f.Size]); err != nil {
 			return err

@@ -115,6 +115,7 @@ func (st *stack) wake(t *testing.T, s scenario) {
 		return harness.CheckStatus(code, http.StatusNoContent, body, err)
 	})
 	if s.stop == forScaleIn {
+		st.operate(t, http.MethodPut, "/scale/"+function, `{"Replicas": 2, "ForSeconds": 600}`)
 		harness.WaitForReadyReplicas(st.With(t), function, 2)
 	}
 }

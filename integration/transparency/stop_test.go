@@ -79,8 +79,6 @@ func (s *scenario) stopFor(reason stopReason) {
 	case forSleep:
 		s.annotations = []string{`SlimFaas/NoWakePaths: "/exchange,WS:/exchange"`}
 		s.before = func(c *client) { c.do(request{target: "/awake"}) }
-	case forScaleIn:
-		s.annotations = []string{`SlimFaas/ReplicasAtStart: "2"`}
 	case forGroup:
 		s.annotations = []string{`SlimFaas/ExclusiveMinStay: "1s"`, `SlimFaas/ExclusiveMaxWait: "1s"`}
 	}
