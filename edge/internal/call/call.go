@@ -52,6 +52,7 @@ func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Re
 		}
 		defer h.UpgradeSlots.Release(info.QuotaKey(), 1)
 	}
+	defer proxy.AwaitHandshakeTurn(r, info.Function, info.Caller.ViaTrustedProxy)()
 	timeout := callTimeout(info.Function.Spec())
 	if !shouldWake(r, info) {
 		h.serveWithoutWake(w, r, info, timeout)

@@ -32,6 +32,8 @@ const (
 type loginKey struct {
 	function string
 	client   string // X-Forwarded-For of a trusted proxy, whose connection serves many clients; otherwise empty
+	// isChallenged reserves a connection for the reply to its challenge, so that other HTTP/2 streams do not take it.
+	isChallenged bool
 }
 
 // boundConn is an idle replica connection that is reserved for one login.
@@ -44,9 +46,10 @@ type boundConn struct {
 
 // boundConns holds the replica connections of one caller's connection. It is that connection's serve.ConnResource.
 type boundConns struct {
-	mu       sync.Mutex // guards all below, which the streams of an HTTP/2 connection share
-	conns    []boundConn
-	isClosed bool
+	mu         sync.Mutex // guards all below, which the streams of an HTTP/2 connection share
+	conns      []boundConn
+	handshakes map[loginKey]*handshake
+	isClosed   bool
 }
 
 // put adds a connection, and closes the one that it replaces.
@@ -62,8 +65,7 @@ func (b *boundConns) put(bound boundConn) {
 		replaced = 0
 	}
 	if replaced >= 0 {
-		_ = b.conns[replaced].conn.Close()
-		b.conns = slices.Delete(b.conns, replaced, replaced+1)
+		_ = b.removeLocked(replaced).Close()
 	}
 	b.conns = append(b.conns, bound)
 }
@@ -76,6 +78,10 @@ func (b *boundConns) take(key loginKey, lease *replica.Lease) *upstream.Conn {
 	if i < 0 || b.conns[i].incarnationKey != lease.IncarnationKey() || b.conns[i].address != lease.Address {
 		return nil
 	}
+	return b.removeLocked(i)
+}
+
+func (b *boundConns) removeLocked(i int) *upstream.Conn {
 	conn := b.conns[i].conn
 	b.conns = slices.Delete(b.conns, i, i+1)
 	return conn
@@ -107,8 +113,17 @@ func (b *boundConns) Close() error {
 	return nil
 }
 
+// ensureBoundConns returns the boundConns of the connection of r, or nil if that has ended.
+func ensureBoundConns(r *http.Request) *boundConns {
+	conns, _ := serve.ConnResource(r, func() io.Closer {
+		return &boundConns{handshakes: map[loginKey]*handshake{}}
+	}).(*boundConns)
+	return conns
+}
+
+// loginKeyOf returns the key of the connection that r should use.
 func loginKeyOf(r *http.Request, fn *replica.Function, viaTrustedProxy bool) loginKey {
-	key := loginKey{function: fn.Name()}
+	key := loginKey{function: fn.Name(), isChallenged: ntlmStepOf(r) == header.NTLMAuthenticate}
 	if viaTrustedProxy {
 		key.client = strings.Join(r.Header["X-Forwarded-For"], ",")
 	}
@@ -148,7 +163,9 @@ func (x *exchange) takeBoundConn() *upstream.Conn {
 	if conns == nil || x.lease.UsePort(x.Port) != nil {
 		return nil
 	}
-	conn := conns.take(loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders), x.lease)
+	key := loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders)
+	conn := conns.take(key, x.lease)
+	conns.endHandshake(key)
 	if conn == nil {
 		return nil
 	}
@@ -166,11 +183,10 @@ func (x *exchange) releaseConn(exchange upstream.Exchange, resp *http.Response) 
 	conn, ok := exchange.(*upstream.Conn)
 	mayBind := !x.KeepForwardedHeaders || resp.StatusCode == http.StatusUnauthorized
 	if ok && conn.HasLogin() && mayBind && conn.IsReusable(resp) {
-		if conns, ok := serve.ConnResource(x.inbound, func() io.Closer { return &boundConns{} }).(*boundConns); ok {
-			conns.put(boundConn{
-				key: loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders), conn: conn,
-				incarnationKey: x.lease.IncarnationKey(), address: x.lease.Address,
-			})
+		if conns := ensureBoundConns(x.inbound); conns != nil {
+			key := loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders)
+			key.isChallenged = resp.StatusCode == http.StatusUnauthorized && ntlmStepOf(x.inbound) == header.NTLMNegotiate
+			conns.put(boundConn{key: key, conn: conn, incarnationKey: x.lease.IncarnationKey(), address: x.lease.Address})
 			return
 		}
 	}

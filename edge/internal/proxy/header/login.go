@@ -1,6 +1,8 @@
 package header
 
 import (
+	"bytes"
+	"encoding/base64"
 	"slices"
 	"strings"
 )
@@ -24,3 +26,30 @@ func IsConnectionLogin(authorization string) bool {
 }
 
 func isNotLetter(c rune) bool { return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
+
+// NTLMStep is the place of a request in an NTLM handshake.
+type NTLMStep int
+
+// The steps are named after the messages of MS-NLMP.
+const (
+	NoNTLM           NTLMStep = iota
+	NTLMNegotiate             // asks for a challenge
+	NTLMAuthenticate          // replies to the challenge
+)
+
+// NTLMStepOf finds the NTLM message in a request's credentials. The scheme Negotiate may wrap it in SPNEGO.
+func NTLMStepOf(h Header) NTLMStep {
+	values := h["Authorization"]
+	if len(values) == 0 || !IsConnectionLogin(values[0]) {
+		return NoNTLM
+	}
+	_, encoded, _ := strings.Cut(values[0], " ")
+	token, _ := base64.StdEncoding.DecodeString(strings.TrimSpace(encoded)) // the part before an error is enough
+	switch {
+	case bytes.Contains(token, []byte("NTLMSSP\x00\x01")):
+		return NTLMNegotiate
+	case bytes.Contains(token, []byte("NTLMSSP\x00\x03")):
+		return NTLMAuthenticate
+	}
+	return NoNTLM
+}
