@@ -127,12 +127,17 @@ func (d *Parked) End(method string) {
 	d.fastPath.server.conns.setState(d.conn, http.StateIdle)
 }
 
-// Close closes the connection.
-func (d *Parked) Close() {
+// Close closes the connection, with a lingering close if it has undelivered output.
+func (d *Parked) Close() { d.closeWith(d.conn.lingerer.closeDetached) }
+
+// CloseWithoutLinger is Close for a connection whose entire output was one packet. It saves a system call.
+func (d *Parked) CloseWithoutLinger() { d.closeWith(closeSocket) }
+
+func (d *Parked) closeWith(closeFD func(fd int)) {
 	d.mu.Lock()
 	d.fdReleased = true
 	d.mu.Unlock()
-	d.conn.lingerer.closeDetached(d.FD)
+	closeFD(d.FD)
 	d.fastPath.server.conns.setState(d.conn, http.StateClosed)
 	d.fastPath.connGoroutines.Done()
 }

@@ -74,6 +74,7 @@ func (l *loop) acceptConns() {
 		}
 		c := newCallerConn(detached)
 		c.isNew = true
+		c.hasNoOutput = true
 		l.acceptedCount++
 		if shouldShare && l.acceptedCount%2 == 0 {
 			l.assignConn(c, nil)

@@ -32,6 +32,9 @@ type callerConn struct {
 	timedIndex int  // index in loop.timedConns while deadline is set
 	isNew      bool // just accepted
 	isWatched  bool // registered with the loop's poller
+	// hasNoOutput is set from the loop's accept until its first write, and sentOnePacket if that write was small and
+	// has been the only one.
+	hasNoOutput, sentOnePacket bool
 	// maybeReadable is set if data may have arrived since the last read. The poller is edge-triggered.
 	maybeReadable  bool
 	peerClosed     bool  // the poller has reported a hangup
@@ -43,6 +46,15 @@ func newCallerConn(detached *serve.DetachedConn) *callerConn {
 	ctx, cancel := context.WithCancel(detached.Context)
 	cancel()
 	return &callerConn{DetachedConn: detached, canceledCtx: ctx}
+}
+
+// close closes the connection. A single packet is never worth a lingering close.
+func (c *callerConn) close() {
+	if c.sentOnePacket {
+		c.CloseWithoutLinger()
+	} else {
+		c.Close()
+	}
 }
 
 // isRelaying reports whether a response has begun, so that the connection cannot be handed off.
@@ -292,7 +304,7 @@ func (l *loop) closeConn(c *callerConn) {
 	x := c.exchange
 	c.exchange, l.connsByFD[c.FD] = nil, nil
 	l.setDeadline(c, time.Time{})
-	defer c.Close()
+	defer c.close()
 	if x == nil {
 		return
 	}

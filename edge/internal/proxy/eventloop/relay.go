@@ -19,6 +19,9 @@ const (
 	halfCloseTimeout = 100 * time.Millisecond
 )
 
+// onePacketBytes of output fit into one TCP segment on any IPv6 path, and on all usual IPv4 paths.
+const onePacketBytes = 1200
+
 // backlog is output that a caller's socket has not taken yet. Backlogs are pooled.
 type backlog struct {
 	buffer  []byte
@@ -139,6 +142,8 @@ func (l *loop) writeOutput(c *callerConn, output *proxy.Output) bool {
 	}
 	isLast := c.exchange.phase == flushing && !c.exchange.codec.Response.CanReuseCallerConn
 	n, errno := writePieces(c.FD, output, isLast)
+	c.sentOnePacket = c.hasNoOutput && n == size && size <= onePacketBytes
+	c.hasNoOutput = false
 	if n == size || errno != 0 && errno != syscall.EAGAIN {
 		return n == size
 	}
