@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -147,7 +148,7 @@ func (b *watchedBody) updateMeter(readBytes int) {
 		if readBytes > 0 {
 			b.meter.add(-int64(readBytes), 0)
 		}
-	case b.err == io.EOF: // Read returns io.EOF unwrapped
+	case errors.Is(b.err, io.EOF):
 		b.meter.add(-int64(readBytes), -1)
 	default: // up to a window of its data now counts as stalled, or is discarded
 		b.meter.add(-b.cost, -1)
