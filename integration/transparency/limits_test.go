@@ -194,6 +194,7 @@ var notLimits = map[string]string{
 		upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes serve.recordHeaderBytes
 		serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS upstream.codeRefusedStream`,
 	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
+		eventloop.onePacketBytes
 		serve.exhaustionLogInterval wake.minWakeBackoff wake.explicitWakeTimeout wake.retryMargin wake.probeInterval
 		wake.maxConcurrentProbes wake.probeTimeout wake.shortConnectTimeout quota.warnInterval
 		ports.maxReportedFailures ports.maxReportedDrops ports.maxReasonBytes ports.dropRetention
@@ -208,6 +209,8 @@ var notLimits = map[string]string{
 	"It only changes how bytes are copied, and reaching it would exhaust the kernel's memory for sockets.": `
 		tcprelay.maxBulkBuffers tcprelay.maxPipes`,
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
+	"It applies only if an HTTP/2 caller abandons an NTLM handshake, and then merely delays the next.": `
+		proxy.handshakeTimeout`,
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
 	"It applies only while a replica is being stopped.": `
