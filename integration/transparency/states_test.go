@@ -117,5 +117,6 @@ func (st *stack) wake(t *testing.T, s scenario) {
 	if s.stop == forScaleIn {
 		st.operate(t, http.MethodPut, "/scale/"+function, `{"Replicas": 2, "ForSeconds": 600}`)
 		harness.WaitForReadyReplicas(st.With(t), function, 2)
+		harness.Sleep(5 * time.Second) // during its slow start, the second replica would get few of the exchanges
 	}
 }

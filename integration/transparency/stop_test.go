@@ -213,11 +213,17 @@ func (b *batch) awaitDrain(ctx context.Context, s scenario) error {
 		if b.openCount.Load() == 0 {
 			return nil
 		}
-		var explanation struct{ Replicas struct{ Draining int } }
+		var explanation struct{ Replicas struct{ Ready, Draining int } }
 		_, body, err := b.Get(0, "/explain/"+s.function())
-		if err == nil && (json.Unmarshal(body, &explanation) != nil || explanation.Replicas.Draining == 0) {
+		if err != nil {
+			return err
+		}
+		_ = json.Unmarshal(body, &explanation)
+		// If an edge learns of the second replica late, that one gets no exchange, and stops at once.
+		hasStoppedIdle := s.stop == forScaleIn && explanation.Replicas.Ready == 1
+		if explanation.Replicas.Draining == 0 && !hasStoppedIdle {
 			return fmt.Errorf("%.1000s", body)
 		}
-		return err
+		return nil
 	})
 }
