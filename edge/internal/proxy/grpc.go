@@ -103,6 +103,9 @@ func (x *exchange) endWithErrorTrailers(w http.ResponseWriter, err error) {
 		p = x.tooLargeProblem(tooLargeErr)
 	} else {
 		x.recordTruncation(err)
+		if notice := x.lease.StopNotice(x.inbound.Context()); notice != "" {
+			p.Detail = notice + "."
+		}
 	}
 	keepResetStatus(w.Header(), http.TrailerPrefix, err)
 	grpcwire.SetStatus(w.Header(), http.TrailerPrefix, p)

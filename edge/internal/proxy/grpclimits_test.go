@@ -10,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // shortLimit stands for the timeouts of a call.
@@ -101,5 +104,28 @@ func TestGRPCFailureAfterHeaderBecomesTrailers(t *testing.T) {
 			t.Errorf("want status %s, got %v, %v", want, resp.Trailer, err)
 		}
 		p.waitForIdle(t)
+	}
+}
+
+func TestGRPCStreamThatAStopCutsNamesTheSetting(t *testing.T) {
+	t.Parallel()
+	const notice = "SlimFaas stopped the replica for a restart; raise --timeout"
+	conns := make(chan net.Conn, 1)
+	p := startProxy(t, startHTTP2Function(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		w.(http.Flusher).Flush()
+		conns <- r.Context().Value(connKey{}).(net.Conn)
+		<-r.Context().Done()
+	}))
+	body, _ := quietBody(t)
+	resp := p.postGRPC(t, body)
+	record := proto.CloneOf(p.record)
+	record.Version.Seq++
+	record.Replicas[0].State = wire.ReplicaState_REPLICA_STATE_DRAINING
+	record.Replicas[0].StopNotice = notice
+	p.replicaSet.Apply(record, &function.Specification{})
+	(<-conns).Close()
+	if _, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(resp.Trailer.Get("Grpc-Message"), notice) {
+		t.Errorf("want the message %q, got %v, %v", notice, resp.Trailer, err)
 	}
 }
