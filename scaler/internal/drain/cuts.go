@@ -45,7 +45,7 @@ func (c Cut) Describe(reason Reason) string {
 			countOf(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
 	default:
 		return fmt.Sprintf("closed %s to %s for %s %s", countOf(c.Count, "standing connection"), name, reason,
-			c.Limit.describeCut())
+			c.Limit.describeClosing())
 	}
 }
 
@@ -59,6 +59,15 @@ func (l Limit) describeCut() string {
 		return "without waiting; omit " + settingForce + " to wait"
 	}
 	return fmt.Sprintf("after a drain of %s; raise %s to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
+}
+
+// describeClosing is describeCut for standing connections, which stay open beyond their limit while requests run.
+func (l Limit) describeClosing() string {
+	if l.Setting != settingIdle {
+		return l.describeCut()
+	}
+	return fmt.Sprintf("after at least %s; raise %s to wait longer, but it then limits requests too",
+		typed.FormatDuration(l.Timeout), l.Setting)
 }
 
 // recordStop adds to d.Cuts what the stop of the Stoppable victims ends. A repeated stop adds nothing.

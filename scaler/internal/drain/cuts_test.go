@@ -35,8 +35,8 @@ func TestRequestOutlastsTheLimitOfConnections(t *testing.T) {
 		step(drain.Wait, "(1 request, 2 standing connections), for up to 5m (SCALER_DRAIN_TIMEOUT)", v).
 		expectClosure(v, drain.CloseNone, 4*time.Minute).expectCuts().
 		edgesReport(v, 0, 2).step(drain.Wait, "the edges to close", v).
-		expectCuts("closed 2 standing connections to fn-hello-0 for a switch in its exclusive group after a drain of 30s; "+
-			"raise SCALER_IDLE_DRAIN_TIMEOUT to wait longer").
+		expectCuts("closed 2 standing connections to fn-hello-0 for a switch in its exclusive group after at least 30s; "+
+			"raise SCALER_IDLE_DRAIN_TIMEOUT to wait longer, but it then limits requests too").
 		edgesReport(v, 0, 0).step(drain.Stop, "", v).expectCuts()
 }
 
