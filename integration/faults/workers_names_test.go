@@ -103,6 +103,13 @@ func TestChaosDepartedWorkerNames(t *testing.T) {
 	harness.Must(t, registerAndDisconnect(w, url, "probe"))
 	waitForAllNames()
 	callID := w.Enqueue(0, "r0/", nil)
+	w.Cluster.Eventually(harness.WorkerTimeout, "the new scaler leads", func() error {
+		status, body, err := w.Cluster.Get(0, "/explain/r1")
+		if err == nil && status != http.StatusOK {
+			err = fmt.Errorf("status %d: %s", status, body)
+		}
+		return err
+	})
 	if _, got := w.ExpectStatus(0, http.MethodGet, "/explain/r1", nil, 200); !strings.Contains(got, "none is connected") {
 		t.Errorf("explain: %s", got)
 	}
