@@ -108,6 +108,9 @@ type LocalReplica struct {
 	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop
 	// signal so that the edges can close its upgraded and TCP connections.
 	AwaitsDisconnect bool `json:"awaitsDisconnect,omitempty"`
+	// Addresses lists a container's IP addresses on all networks that it shares with SlimFaas, separated by spaces.
+	// It is empty for a process, which has no address of its own.
+	Addresses string `json:"addresses,omitempty"`
 }
 
 // LocalComponent is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.

@@ -61,6 +61,8 @@ type LocalRun struct {
 	// NoImage is set if the run's image is currently unavailable. Detail has the reason.
 	NoImage bool   `json:"noImage,omitempty"`
 	Host    string `json:"host,omitempty"` // its address while it runs; empty if it has none of its own
+	// Addresses is like LocalReplica.Addresses.
+	Addresses string `json:"addresses,omitempty"`
 	// Arriving means that the run's network address is pending; it is not a run state. The run may already
 	// send requests from that address before Host reports it.
 	Arriving bool `json:"arriving,omitempty"`

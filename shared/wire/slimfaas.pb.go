@@ -5371,8 +5371,10 @@ type AccessSettings struct {
 	OpenWorkers       bool                   `protobuf:"varint,4,opt,name=open_workers,json=openWorkers,proto3" json:"open_workers,omitempty"`
 	HasTrustedProxies bool                   `protobuf:"varint,5,opt,name=has_trusted_proxies,json=hasTrustedProxies,proto3" json:"has_trusted_proxies,omitempty"`
 	UntrustedProxy    string                 `protobuf:"bytes,6,opt,name=untrusted_proxy,json=untrustedProxy,proto3" json:"untrusted_proxy,omitempty"` // the first untrusted address that sent a forwarding header, if any
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// relayed_past_rules names the functions whose private path or API key a request has passed because a replica relayed it.
+	RelayedPastRules []string `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AccessSettings) Reset() {
@@ -5445,6 +5447,13 @@ func (x *AccessSettings) GetUntrustedProxy() string {
 		return x.UntrustedProxy
 	}
 	return ""
+}
+
+func (x *AccessSettings) GetRelayedPastRules() []string {
+	if x != nil {
+		return x.RelayedPastRules
+	}
+	return nil
 }
 
 // ConfigWarnings lists the parts of functions' and jobs' annotations that are ignored, such as misspelt keys.
@@ -6867,6 +6876,9 @@ type Replica struct {
 	// keeps_sessions is set while a draining replica still takes the requests of its sessions (SlimFaas/SessionAffinity).
 	// The scaler clears it, and awaits every edge's report on that record, before it stops the replica.
 	KeepsSessions bool `protobuf:"varint,20,opt,name=keeps_sessions,json=keepsSessions,proto3" json:"keeps_sessions,omitempty"`
+	// identity, if set, decides by which addresses the replica is recognized as a caller, in any state. Local processes
+	// and the replicas of older scalers have none, and are recognized by host unless they are gone.
+	Identity      *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6999,6 +7011,120 @@ func (x *Replica) GetKeepsSessions() bool {
 	return false
 }
 
+func (x *Replica) GetIdentity() *Identity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+// Identity lists the addresses that belong to one replica or job run alone.
+type Identity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addresses     []*OwnAddress          `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Pending       bool                   `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"` // it may already be using an address that the platform has not reported yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Identity) Reset() {
+	*x = Identity{}
+	mi := &file_slimfaas_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Identity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Identity) ProtoMessage() {}
+
+func (x *Identity) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Identity.ProtoReflect.Descriptor instead.
+func (*Identity) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *Identity) GetAddresses() []*OwnAddress {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *Identity) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
+type OwnAddress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ip    string                 `protobuf:"bytes,1,opt,name=ip,proto3" json:"ip,omitempty"`
+	// expires_unix_ms is the end of the owner's grace period, or 0. It is absolute, by the platform's clock, because
+	// edges must enforce it without a scaler and however late they receive the record.
+	ExpiresUnixMs int64 `protobuf:"varint,2,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnAddress) Reset() {
+	*x = OwnAddress{}
+	mi := &file_slimfaas_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnAddress) ProtoMessage() {}
+
+func (x *OwnAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
+func (*OwnAddress) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *OwnAddress) GetIp() string {
+	if x != nil {
+		return x.Ip
+	}
+	return ""
+}
+
+func (x *OwnAddress) GetExpiresUnixMs() int64 {
+	if x != nil {
+		return x.ExpiresUnixMs
+	}
+	return 0
+}
+
 // WorkerPlace names the edge that holds a worker's connection.
 type WorkerPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7010,7 +7136,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7022,7 +7148,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7035,7 +7161,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7065,7 +7191,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7077,7 +7203,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7090,7 +7216,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7147,7 +7273,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7285,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7298,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7240,7 +7366,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7378,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7391,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7286,7 +7412,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7298,7 +7424,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7311,7 +7437,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7346,7 +7472,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7358,7 +7484,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7371,7 +7497,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -7401,7 +7527,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7413,7 +7539,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7426,7 +7552,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -7463,7 +7589,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7475,7 +7601,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7488,7 +7614,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -7534,7 +7660,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7672,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7685,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -7638,7 +7764,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7650,7 +7776,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7663,7 +7789,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -7698,7 +7824,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7710,7 +7836,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7723,7 +7849,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -7792,7 +7918,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7804,7 +7930,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7817,7 +7943,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -7989,7 +8115,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8001,7 +8127,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8014,7 +8140,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8069,7 +8195,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8081,7 +8207,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8094,7 +8220,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8121,7 +8247,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +8259,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +8272,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8175,7 +8301,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8187,7 +8313,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8200,7 +8326,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -8288,7 +8414,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8426,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8313,7 +8439,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -8355,7 +8481,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8367,7 +8493,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8380,7 +8506,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -8417,7 +8543,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +8555,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8568,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Client) GetFunction() string {
@@ -8483,7 +8609,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8495,7 +8621,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8508,7 +8634,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8542,7 +8668,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8554,7 +8680,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8567,7 +8693,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -8635,7 +8761,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8647,7 +8773,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8660,7 +8786,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -8760,7 +8886,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8772,7 +8898,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8785,7 +8911,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -8830,7 +8956,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8842,7 +8968,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8855,7 +8981,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -8914,7 +9040,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8926,7 +9052,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8939,7 +9065,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9036,7 +9162,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9048,7 +9174,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9061,7 +9187,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9082,7 +9208,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9220,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9233,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9133,7 +9259,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9145,7 +9271,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9158,7 +9284,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9223,7 +9349,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9235,7 +9361,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9248,7 +9374,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9288,7 +9414,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9300,7 +9426,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9313,7 +9439,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9371,7 +9497,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9383,7 +9509,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9396,7 +9522,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9437,7 +9563,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9449,7 +9575,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9462,7 +9588,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9522,7 +9648,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9660,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9673,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -9606,7 +9732,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9618,7 +9744,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9631,7 +9757,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -9669,7 +9795,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9681,7 +9807,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9694,7 +9820,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10101,7 +10227,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"DiskStatus\x12!\n" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
-	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xf4\x01\n" +
+	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xa2\x02\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -10110,7 +10236,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"publicData\x12!\n" +
 	"\fopen_workers\x18\x04 \x01(\bR\vopenWorkers\x12.\n" +
 	"\x13has_trusted_proxies\x18\x05 \x01(\bR\x11hasTrustedProxies\x12'\n" +
-	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\"b\n" +
+	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x12,\n" +
+	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\"b\n" +
 	"\x0eConfigWarnings\x126\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
 	"\aomitted\x18\x02 \x01(\rR\aomitted\"Q\n" +
@@ -10217,7 +10344,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xf2\x03\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xa5\x04\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -10234,7 +10361,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\x12\x1f\n" +
 	"\vstop_notice\x18\r \x01(\tR\n" +
 	"stopNotice\x12%\n" +
-	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\";\n" +
+	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\x121\n" +
+	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\"[\n" +
+	"\bIdentity\x125\n" +
+	"\taddresses\x18\x01 \x03(\v2\x17.slimfaas.v1.OwnAddressR\taddresses\x12\x18\n" +
+	"\apending\x18\x02 \x01(\bR\apending\"D\n" +
+	"\n" +
+	"OwnAddress\x12\x0e\n" +
+	"\x02ip\x18\x01 \x01(\tR\x02ip\x12&\n" +
+	"\x0fexpires_unix_ms\x18\x02 \x01(\x03R\rexpiresUnixMs\";\n" +
 	"\vWorkerPlace\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
@@ -10581,7 +10716,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -10681,48 +10816,50 @@ var file_slimfaas_proto_goTypes = []any{
 	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
 	(*PortGrant)(nil),            // 96: slimfaas.v1.PortGrant
 	(*Replica)(nil),              // 97: slimfaas.v1.Replica
-	(*WorkerPlace)(nil),          // 98: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 99: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 100: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 101: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 102: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 103: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 104: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 105: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 106: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 107: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 108: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 109: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 110: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 111: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 112: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 113: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 114: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 115: slimfaas.v1.Attempts
-	(*Client)(nil),               // 116: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 117: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 118: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 119: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 120: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 121: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 122: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 123: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 124: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 125: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 126: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 127: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 128: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 129: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 130: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 131: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 132: slimfaas.v1.EventResult
-	nil,                          // 133: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 134: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 135: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 136: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 137: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 138: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 139: slimfaas.v1.ReadFileRequest
+	(*Identity)(nil),             // 98: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 99: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 100: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 101: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 102: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 103: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 104: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 105: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 106: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 107: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 108: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 109: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 110: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 111: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 112: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 113: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 114: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 115: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 116: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 117: slimfaas.v1.Attempts
+	(*Client)(nil),               // 118: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 119: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 120: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 121: slimfaas.v1.DemandReport
+	(*StreamProblem)(nil),        // 122: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 123: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 124: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 125: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 126: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 127: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 128: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 129: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 130: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 131: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 132: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 133: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 134: slimfaas.v1.EventResult
+	nil,                          // 135: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 136: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 137: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 138: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 139: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 140: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 141: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	13,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -10739,11 +10876,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	27,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	16,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	17,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	134, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	135, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	136, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	137, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	37,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	136, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	138, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -10794,7 +10931,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	77,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
 	78,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
 	80,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	116, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	118, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
 	79,  // 70: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
 	73,  // 71: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
 	81,  // 72: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
@@ -10805,93 +10942,95 @@ var file_slimfaas_proto_depIdxs = []int32{
 	6,   // 77: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
 	96,  // 78: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
 	7,   // 79: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	99,  // 80: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	99,  // 81: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	98,  // 82: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	101, // 80: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	101, // 81: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	100, // 82: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
 	8,   // 83: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	9,   // 84: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	133, // 85: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 86: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	94,  // 87: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	100, // 88: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 89: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	97,  // 90: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 91: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 92: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	109, // 93: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	107, // 94: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	108, // 95: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	108, // 96: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	118, // 97: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	117, // 98: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	117, // 99: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	111, // 100: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	110, // 101: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	113, // 102: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	74,  // 103: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	116, // 104: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 105: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	122, // 106: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	81,  // 107: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	121, // 108: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	137, // 109: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	120, // 110: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	126, // 111: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	74,  // 112: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	138, // 113: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	130, // 114: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	132, // 115: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	11,  // 116: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	30,  // 117: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	28,  // 118: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	50,  // 119: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	52,  // 120: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	58,  // 121: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	60,  // 122: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	62,  // 123: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	54,  // 124: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	56,  // 125: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	65,  // 126: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	71,  // 127: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	72,  // 128: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	38,  // 129: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	134, // 130: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	139, // 131: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	101, // 132: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	82,  // 133: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 134: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 135: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 136: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 137: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 138: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	12,  // 139: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	31,  // 140: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	29,  // 141: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	51,  // 142: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	53,  // 143: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	59,  // 144: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	61,  // 145: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	63,  // 146: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	55,  // 147: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	57,  // 148: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	66,  // 149: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	119, // 150: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	73,  // 151: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	39,  // 152: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	136, // 153: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	39,  // 154: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	102, // 155: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	83,  // 156: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 157: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 158: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 159: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 160: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 161: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	139, // [139:162] is the sub-list for method output_type
-	116, // [116:139] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	98,  // 84: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	99,  // 85: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	9,   // 86: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	135, // 87: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 88: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	94,  // 89: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	102, // 90: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 91: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	97,  // 92: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 93: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 94: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	111, // 95: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	109, // 96: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	110, // 97: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	110, // 98: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	120, // 99: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	119, // 100: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	119, // 101: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	113, // 102: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	112, // 103: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	115, // 104: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	74,  // 105: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	118, // 106: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 107: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	124, // 108: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	81,  // 109: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	123, // 110: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	139, // 111: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	122, // 112: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	128, // 113: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	74,  // 114: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	140, // 115: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	132, // 116: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	134, // 117: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	11,  // 118: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	30,  // 119: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	28,  // 120: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	50,  // 121: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	52,  // 122: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	58,  // 123: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	60,  // 124: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	62,  // 125: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	54,  // 126: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	56,  // 127: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	65,  // 128: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	71,  // 129: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	72,  // 130: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	38,  // 131: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	136, // 132: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	141, // 133: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	103, // 134: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	82,  // 135: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 136: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 137: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 138: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 139: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 140: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	12,  // 141: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	31,  // 142: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	29,  // 143: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	51,  // 144: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	53,  // 145: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	59,  // 146: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	61,  // 147: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	63,  // 148: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	55,  // 149: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	57,  // 150: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	66,  // 151: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	121, // 152: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	73,  // 153: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	39,  // 154: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	138, // 155: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	39,  // 156: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	104, // 157: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	83,  // 158: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 159: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 160: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 161: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 162: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 163: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	141, // [141:164] is the sub-list for method output_type
+	118, // [118:141] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -10940,15 +11079,15 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[115].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[116].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[117].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[118].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   124,
+			NumMessages:   126,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
