@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/slimfaas/slimfaas/shared/function"
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
 
 // The agent API is served by the process that runs the replicas on one machine: the local supervisor for
 // processes, and `scaler docker-driver` for containers. The scaler is its client. It is JSON over HTTP on a
@@ -158,3 +162,7 @@ type LocalStatus struct {
 	Components []LocalComponent `json:"parts"`
 	Workloads  []LocalWorkload  `json:"workloads"`
 }
+
+// WatchDrainTimeout is how long an agent delays the stop signal of a replica that AwaitsDisconnect. It is short,
+// because a developer is waiting for the restart.
+const WatchDrainTimeout = 2 * time.Second

@@ -378,6 +378,57 @@ func (CallState) EnumDescriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{5}
 }
 
+// NestedCalls says whose calls a replica takes while other new calls are held back. A request in progress may need
+// them in order to finish.
+type NestedCalls int32
+
+const (
+	NestedCalls_NESTED_CALLS_UNSPECIFIED   NestedCalls = 0 // nobody's
+	NestedCalls_NESTED_CALLS_FROM_DRAINING NestedCalls = 1 // those of functions that take only nested calls themselves, such as its own
+	NestedCalls_NESTED_CALLS_FROM_ALL      NestedCalls = 2 // those of all functions
+)
+
+// Enum value maps for NestedCalls.
+var (
+	NestedCalls_name = map[int32]string{
+		0: "NESTED_CALLS_UNSPECIFIED",
+		1: "NESTED_CALLS_FROM_DRAINING",
+		2: "NESTED_CALLS_FROM_ALL",
+	}
+	NestedCalls_value = map[string]int32{
+		"NESTED_CALLS_UNSPECIFIED":   0,
+		"NESTED_CALLS_FROM_DRAINING": 1,
+		"NESTED_CALLS_FROM_ALL":      2,
+	}
+)
+
+func (x NestedCalls) Enum() *NestedCalls {
+	p := new(NestedCalls)
+	*p = x
+	return p
+}
+
+func (x NestedCalls) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NestedCalls) Descriptor() protoreflect.EnumDescriptor {
+	return file_slimfaas_proto_enumTypes[6].Descriptor()
+}
+
+func (NestedCalls) Type() protoreflect.EnumType {
+	return &file_slimfaas_proto_enumTypes[6]
+}
+
+func (x NestedCalls) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NestedCalls.Descriptor instead.
+func (NestedCalls) EnumDescriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+}
+
 // KeepAwake is the effect of `slimfaas wake-all` on one function.
 type KeepAwake int32
 
@@ -412,11 +463,11 @@ func (x KeepAwake) String() string {
 }
 
 func (KeepAwake) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[6].Descriptor()
+	return file_slimfaas_proto_enumTypes[7].Descriptor()
 }
 
 func (KeepAwake) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[6]
+	return &file_slimfaas_proto_enumTypes[7]
 }
 
 func (x KeepAwake) Number() protoreflect.EnumNumber {
@@ -425,7 +476,7 @@ func (x KeepAwake) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeepAwake.Descriptor instead.
 func (KeepAwake) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+	return file_slimfaas_proto_rawDescGZIP(), []int{7}
 }
 
 type ReplicaState int32
@@ -470,11 +521,11 @@ func (x ReplicaState) String() string {
 }
 
 func (ReplicaState) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[7].Descriptor()
+	return file_slimfaas_proto_enumTypes[8].Descriptor()
 }
 
 func (ReplicaState) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[7]
+	return &file_slimfaas_proto_enumTypes[8]
 }
 
 func (x ReplicaState) Number() protoreflect.EnumNumber {
@@ -483,7 +534,7 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{7}
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
 }
 
 // Closure says which connections to a replica the edges must close.
@@ -523,11 +574,11 @@ func (x Closure) String() string {
 }
 
 func (Closure) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[8].Descriptor()
+	return file_slimfaas_proto_enumTypes[9].Descriptor()
 }
 
 func (Closure) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[8]
+	return &file_slimfaas_proto_enumTypes[9]
 }
 
 func (x Closure) Number() protoreflect.EnumNumber {
@@ -536,7 +587,7 @@ func (x Closure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Closure.Descriptor instead.
 func (Closure) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+	return file_slimfaas_proto_rawDescGZIP(), []int{9}
 }
 
 type ProbeKind int32
@@ -575,11 +626,11 @@ func (x ProbeKind) String() string {
 }
 
 func (ProbeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[9].Descriptor()
+	return file_slimfaas_proto_enumTypes[10].Descriptor()
 }
 
 func (ProbeKind) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[9]
+	return &file_slimfaas_proto_enumTypes[10]
 }
 
 func (x ProbeKind) Number() protoreflect.EnumNumber {
@@ -588,7 +639,7 @@ func (x ProbeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProbeKind.Descriptor instead.
 func (ProbeKind) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{9}
+	return file_slimfaas_proto_rawDescGZIP(), []int{10}
 }
 
 // NotLeader is the error detail that a follower returns. leader_api is empty if it knows of no leader.
@@ -6538,7 +6589,9 @@ type FunctionRecord struct {
 	ListsStreams bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
 	// wake_loop is how many times in a row the function was woken right after it went to sleep. It is 0 unless that has
 	// happened often enough to be a problem.
-	WakeLoop      uint32 `protobuf:"varint,80,opt,name=wake_loop,json=wakeLoop,proto3" json:"wake_loop,omitempty"`
+	WakeLoop uint32 `protobuf:"varint,80,opt,name=wake_loop,json=wakeLoop,proto3" json:"wake_loop,omitempty"`
+	// operator_stop is set during a restart, and during a pause that has a timeout. Only the next leading scaler reads it.
+	OperatorStop  *OperatorStop `protobuf:"bytes,90,opt,name=operator_stop,json=operatorStop,proto3" json:"operator_stop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6755,6 +6808,82 @@ func (x *FunctionRecord) GetWakeLoop() uint32 {
 	return 0
 }
 
+func (x *FunctionRecord) GetOperatorStop() *OperatorStop {
+	if x != nil {
+		return x.OperatorStop
+	}
+	return nil
+}
+
+// OperatorStop is what a new leading scaler needs to continue a restart or pause.
+type OperatorStop struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	TimeoutMs          *uint64                `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3,oneof" json:"timeout_ms,omitempty"`                        // as in ExplainRequest.drain_timeout_ms
+	SinceUnixMs        int64                  `protobuf:"varint,2,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`                      // when the pause was requested, or the restart last made progress
+	FinalReplicas      int32                  `protobuf:"varint,3,opt,name=final_replicas,json=finalReplicas,proto3" json:"final_replicas,omitempty"`                  // the replica count after the restart; 0 for a pause
+	ReplicasAfterBatch int32                  `protobuf:"varint,4,opt,name=replicas_after_batch,json=replicasAfterBatch,proto3" json:"replicas_after_batch,omitempty"` // the count after the batch that is draining; -1 between batches
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *OperatorStop) Reset() {
+	*x = OperatorStop{}
+	mi := &file_slimfaas_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorStop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorStop) ProtoMessage() {}
+
+func (x *OperatorStop) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
+func (*OperatorStop) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *OperatorStop) GetTimeoutMs() uint64 {
+	if x != nil && x.TimeoutMs != nil {
+		return *x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *OperatorStop) GetSinceUnixMs() int64 {
+	if x != nil {
+		return x.SinceUnixMs
+	}
+	return 0
+}
+
+func (x *OperatorStop) GetFinalReplicas() int32 {
+	if x != nil {
+		return x.FinalReplicas
+	}
+	return 0
+}
+
+func (x *OperatorStop) GetReplicasAfterBatch() int32 {
+	if x != nil {
+		return x.ReplicasAfterBatch
+	}
+	return 0
+}
+
 // PortGrant tells the edges to listen on a port for a function. It holds everything that they need to serve the port.
 type PortGrant struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -6774,7 +6903,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +6915,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +6928,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -6876,6 +7005,10 @@ type Replica struct {
 	// keeps_sessions is set while a draining replica still takes the requests of its sessions (SlimFaas/SessionAffinity).
 	// The scaler clears it, and awaits every edge's report on that record, before it stops the replica.
 	KeepsSessions bool `protobuf:"varint,20,opt,name=keeps_sessions,json=keepsSessions,proto3" json:"keeps_sessions,omitempty"`
+	// nested_calls is withdrawn before a stop in the same way as keeps_sessions.
+	NestedCalls NestedCalls `protobuf:"varint,21,opt,name=nested_calls,json=nestedCalls,proto3,enum=slimfaas.v1.NestedCalls" json:"nested_calls,omitempty"`
+	// awaits_restart is set if a restart has yet to replace it. See FunctionRecord.operator_stop.
+	AwaitsRestart bool `protobuf:"varint,22,opt,name=awaits_restart,json=awaitsRestart,proto3" json:"awaits_restart,omitempty"`
 	// identity, if set, decides by which addresses the replica is recognized as a caller, in any state. Local processes
 	// and the replicas of older scalers have none, and are recognized by host unless they are gone.
 	Identity      *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
@@ -6885,7 +7018,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6897,7 +7030,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6910,7 +7043,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Replica) GetName() string {
@@ -7011,6 +7144,20 @@ func (x *Replica) GetKeepsSessions() bool {
 	return false
 }
 
+func (x *Replica) GetNestedCalls() NestedCalls {
+	if x != nil {
+		return x.NestedCalls
+	}
+	return NestedCalls_NESTED_CALLS_UNSPECIFIED
+}
+
+func (x *Replica) GetAwaitsRestart() bool {
+	if x != nil {
+		return x.AwaitsRestart
+	}
+	return false
+}
+
 func (x *Replica) GetIdentity() *Identity {
 	if x != nil {
 		return x.Identity
@@ -7029,7 +7176,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7041,7 +7188,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7054,7 +7201,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7083,7 +7230,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7095,7 +7242,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7108,7 +7255,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7136,7 +7283,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7148,7 +7295,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7161,7 +7308,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7191,7 +7338,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7350,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7363,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7273,7 +7420,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7285,7 +7432,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7298,7 +7445,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7366,7 +7513,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7378,7 +7525,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7391,7 +7538,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7412,7 +7559,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7424,7 +7571,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7437,7 +7584,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7472,7 +7619,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7484,7 +7631,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7497,7 +7644,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -7527,7 +7674,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7539,7 +7686,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7552,7 +7699,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -7589,7 +7736,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7748,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7761,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -7660,7 +7807,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7819,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7832,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -7764,7 +7911,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7776,7 +7923,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7789,7 +7936,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -7824,7 +7971,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7836,7 +7983,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7849,7 +7996,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -7910,15 +8057,17 @@ type FunctionLoad struct {
 	Connections uint32 `protobuf:"varint,30,opt,name=connections,proto3" json:"connections,omitempty"`
 	// standing counts the standing connections among in_flight, and silent the WebSockets and event streams among those
 	// on which nothing has been sent for five seconds. Older edges omit both.
-	Standing      uint32 `protobuf:"varint,31,opt,name=standing,proto3" json:"standing,omitempty"`
-	Silent        uint32 `protobuf:"varint,32,opt,name=silent,proto3" json:"silent,omitempty"`
+	Standing uint32 `protobuf:"varint,31,opt,name=standing,proto3" json:"standing,omitempty"`
+	Silent   uint32 `protobuf:"varint,32,opt,name=silent,proto3" json:"silent,omitempty"`
+	// admitted counts the calls among in_flight that were taken because of Replica.keeps_sessions or nested_calls.
+	Admitted      uint32 `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7930,7 +8079,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7943,7 +8092,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8100,6 +8249,13 @@ func (x *FunctionLoad) GetSilent() uint32 {
 	return 0
 }
 
+func (x *FunctionLoad) GetAdmitted() uint32 {
+	if x != nil {
+		return x.Admitted
+	}
+	return 0
+}
+
 // Outcomes describes how the recent calls of a function ended on one edge. An age of 0 means never.
 type Outcomes struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -8115,7 +8271,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8127,7 +8283,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8140,7 +8296,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8195,7 +8351,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8207,7 +8363,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8220,7 +8376,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8247,7 +8403,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8259,7 +8415,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8272,7 +8428,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8301,7 +8457,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8313,7 +8469,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8326,7 +8482,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -8414,7 +8570,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8426,7 +8582,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8439,7 +8595,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -8481,7 +8637,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8649,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8662,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -8543,7 +8699,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8555,7 +8711,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8568,7 +8724,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Client) GetFunction() string {
@@ -8609,7 +8765,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8621,7 +8777,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8634,7 +8790,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8660,7 +8816,7 @@ type DrainReport struct {
 	// Replica.closure omits it.
 	Connections  uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
 	ClosedSilent uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
-	// How many of the open calls were admitted during the drain, because of Replica.keeps_sessions.
+	// How many of the open calls were admitted during the drain, because of Replica.keeps_sessions or nested_calls.
 	Admitted      uint32 `protobuf:"varint,10,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8668,7 +8824,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8680,7 +8836,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8693,7 +8849,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -8761,7 +8917,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8773,7 +8929,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8786,7 +8942,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -8886,7 +9042,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8898,7 +9054,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8911,7 +9067,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -8956,7 +9112,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8968,7 +9124,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8981,7 +9137,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9031,16 +9187,19 @@ type FunctionDemand struct {
 	OldestMs    uint64                 `protobuf:"varint,8,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`              // how long the oldest due call has waited; 0 if none is due, or from an older node
 	Dead        uint64                 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`                                      // the number of stored dead letters; only with with_trouble
 	// The concurrency allowed to a function that reports being busy; 0 if it is not throttled, or from an older node.
-	AtOnce        uint32 `protobuf:"varint,10,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	BusyStatus    uint32 `protobuf:"varint,11,opt,name=busy_status,json=busyStatus,proto3" json:"busy_status,omitempty"` // with at_once: the status by which it last reported being busy
-	BusyAgoMs     uint64 `protobuf:"varint,12,opt,name=busy_ago_ms,json=busyAgoMs,proto3" json:"busy_ago_ms,omitempty"`  // how long ago that was
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AtOnce     uint32 `protobuf:"varint,10,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	BusyStatus uint32 `protobuf:"varint,11,opt,name=busy_status,json=busyStatus,proto3" json:"busy_status,omitempty"` // with at_once: the status by which it last reported being busy
+	BusyAgoMs  uint64 `protobuf:"varint,12,opt,name=busy_ago_ms,json=busyAgoMs,proto3" json:"busy_ago_ms,omitempty"`  // how long ago that was
+	// working_replicas names the replicas that have running or awaiting calls. If it is truncated, those that are not
+	// ready come first. An older node omits it.
+	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9052,7 +9211,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9065,7 +9224,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9152,6 +9311,13 @@ func (x *FunctionDemand) GetBusyAgoMs() uint64 {
 	return 0
 }
 
+func (x *FunctionDemand) GetWorkingReplicas() []string {
+	if x != nil {
+		return x.WorkingReplicas
+	}
+	return nil
+}
+
 // FactsChanged announces that overrides have changed. If it is lost, the next poll finds the change.
 type FactsChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9162,7 +9328,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9174,7 +9340,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9187,7 +9353,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9208,7 +9374,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9220,7 +9386,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9233,7 +9399,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9259,7 +9425,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9271,7 +9437,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9284,7 +9450,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9349,7 +9515,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9527,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9540,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9414,7 +9580,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9426,7 +9592,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9439,7 +9605,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9497,7 +9663,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9675,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9688,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9563,7 +9729,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9575,7 +9741,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9588,7 +9754,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9648,7 +9814,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9660,7 +9826,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9673,7 +9839,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -9732,7 +9898,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9744,7 +9910,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9757,7 +9923,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -9795,7 +9961,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9807,7 +9973,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9820,7 +9986,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10305,7 +10471,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xfa\x06\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xba\a\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -10334,7 +10500,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12!\n" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
 	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
-	"\twake_loop\x18P \x01(\rR\bwakeLoop\"\xd6\x01\n" +
+	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +
+	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\"\xbe\x01\n" +
+	"\fOperatorStop\x12\"\n" +
+	"\n" +
+	"timeout_ms\x18\x01 \x01(\x04H\x00R\ttimeoutMs\x88\x01\x01\x12\"\n" +
+	"\rsince_unix_ms\x18\x02 \x01(\x03R\vsinceUnixMs\x12%\n" +
+	"\x0efinal_replicas\x18\x03 \x01(\x05R\rfinalReplicas\x120\n" +
+	"\x14replicas_after_batch\x18\x04 \x01(\x05R\x12replicasAfterBatchB\r\n" +
+	"\v_timeout_ms\"\xd6\x01\n" +
 	"\tPortGrant\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12!\n" +
 	"\freplica_port\x18\x02 \x01(\rR\vreplicaPort\x12\x10\n" +
@@ -10344,7 +10518,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\xa5\x04\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\x89\x05\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -10361,7 +10535,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\aclosure\x18\f \x01(\x0e2\x14.slimfaas.v1.ClosureR\aclosure\x12\x1f\n" +
 	"\vstop_notice\x18\r \x01(\tR\n" +
 	"stopNotice\x12%\n" +
-	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\x121\n" +
+	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\x12;\n" +
+	"\fnested_calls\x18\x15 \x01(\x0e2\x18.slimfaas.v1.NestedCallsR\vnestedCalls\x12%\n" +
+	"\x0eawaits_restart\x18\x16 \x01(\bR\rawaitsRestart\x121\n" +
 	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\"[\n" +
 	"\bIdentity\x125\n" +
 	"\taddresses\x18\x01 \x03(\v2\x17.slimfaas.v1.OwnAddressR\taddresses\x12\x18\n" +
@@ -10429,7 +10605,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tPortError\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x15\n" +
-	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xe2\x05\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xfe\x05\n" +
 	"\fFunctionLoad\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\rR\binFlight\x12\x18\n" +
@@ -10456,7 +10632,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vunreachable\x18\x13 \x03(\tR\vunreachable\x12 \n" +
 	"\vconnections\x18\x1e \x01(\rR\vconnections\x12\x1a\n" +
 	"\bstanding\x18\x1f \x01(\rR\bstanding\x12\x16\n" +
-	"\x06silent\x18  \x01(\rR\x06silent\"\xbd\x01\n" +
+	"\x06silent\x18  \x01(\rR\x06silent\x12\x1a\n" +
+	"\badmitted\x18! \x01(\rR\badmitted\"\xbd\x01\n" +
 	"\bOutcomes\x12\x17\n" +
 	"\aages_ms\x18\x01 \x03(\x04R\x06agesMs\x12\x1a\n" +
 	"\bfailures\x18\x02 \x03(\rR\bfailures\x12\x14\n" +
@@ -10532,7 +10709,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\xe6\x02\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\x91\x03\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -10548,7 +10725,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\rR\x06atOnce\x12\x1f\n" +
 	"\vbusy_status\x18\v \x01(\rR\n" +
 	"busyStatus\x12\x1e\n" +
-	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\"$\n" +
+	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\x12)\n" +
+	"\x10working_replicas\x18\x1e \x03(\tR\x0fworkingReplicas\"$\n" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
@@ -10653,7 +10831,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*T\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*f\n" +
+	"\vNestedCalls\x12\x1c\n" +
+	"\x18NESTED_CALLS_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aNESTED_CALLS_FROM_DRAINING\x10\x01\x12\x19\n" +
+	"\x15NESTED_CALLS_FROM_ALL\x10\x02*T\n" +
 	"\tKeepAwake\x12\x1a\n" +
 	"\x16KEEP_AWAKE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fKEEP_AWAKE_KEPT\x10\x01\x12\x16\n" +
@@ -10715,8 +10897,8 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 	return file_slimfaas_proto_rawDescData
 }
 
-var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -10724,313 +10906,317 @@ var file_slimfaas_proto_goTypes = []any{
 	(SessionKind)(0),             // 3: slimfaas.v1.SessionKind
 	(TryOutcome)(0),              // 4: slimfaas.v1.TryOutcome
 	(CallState)(0),               // 5: slimfaas.v1.CallState
-	(KeepAwake)(0),               // 6: slimfaas.v1.KeepAwake
-	(ReplicaState)(0),            // 7: slimfaas.v1.ReplicaState
-	(Closure)(0),                 // 8: slimfaas.v1.Closure
-	(ProbeKind)(0),               // 9: slimfaas.v1.ProbeKind
-	(*NotLeader)(nil),            // 10: slimfaas.v1.NotLeader
-	(*SubmitRequest)(nil),        // 11: slimfaas.v1.SubmitRequest
-	(*SubmitResponse)(nil),       // 12: slimfaas.v1.SubmitResponse
-	(*Op)(nil),                   // 13: slimfaas.v1.Op
-	(*OpResult)(nil),             // 14: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 15: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 16: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 17: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 18: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 19: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 20: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 21: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 22: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 23: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 24: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 25: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 26: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 27: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 28: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 29: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 30: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 31: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 32: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 33: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 34: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 35: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 36: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 37: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 38: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 39: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 40: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 41: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 42: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 43: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 44: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 45: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 46: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 47: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 48: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 49: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 50: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 51: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 52: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 53: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 54: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 55: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 56: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 57: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 58: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 59: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 60: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 61: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 62: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 63: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 64: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 65: slimfaas.v1.FactsRequest
-	(*FactsResponse)(nil),        // 66: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 67: slimfaas.v1.Session
-	(*Lock)(nil),                 // 68: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 69: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 70: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 71: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 72: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 73: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 74: slimfaas.v1.ProcessStatus
-	(*CertificateStatus)(nil),    // 75: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 76: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 77: slimfaas.v1.AccessSettings
-	(*ConfigWarnings)(nil),       // 78: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 79: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 80: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 81: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 82: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 83: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 84: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 85: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 86: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 87: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 88: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 89: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 90: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 91: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 92: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 94: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
-	(*PortGrant)(nil),            // 96: slimfaas.v1.PortGrant
-	(*Replica)(nil),              // 97: slimfaas.v1.Replica
-	(*Identity)(nil),             // 98: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 99: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 100: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 101: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 102: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 103: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 104: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 105: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 106: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 107: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 108: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 109: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 110: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 111: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 112: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 113: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 114: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 115: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 116: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 117: slimfaas.v1.Attempts
-	(*Client)(nil),               // 118: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 119: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 120: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 121: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 122: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 123: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 124: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 125: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 126: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 127: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 128: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 129: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 130: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 131: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 132: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 133: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 134: slimfaas.v1.EventResult
-	nil,                          // 135: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 136: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 137: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 138: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 139: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 140: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 141: slimfaas.v1.ReadFileRequest
+	(NestedCalls)(0),             // 6: slimfaas.v1.NestedCalls
+	(KeepAwake)(0),               // 7: slimfaas.v1.KeepAwake
+	(ReplicaState)(0),            // 8: slimfaas.v1.ReplicaState
+	(Closure)(0),                 // 9: slimfaas.v1.Closure
+	(ProbeKind)(0),               // 10: slimfaas.v1.ProbeKind
+	(*NotLeader)(nil),            // 11: slimfaas.v1.NotLeader
+	(*SubmitRequest)(nil),        // 12: slimfaas.v1.SubmitRequest
+	(*SubmitResponse)(nil),       // 13: slimfaas.v1.SubmitResponse
+	(*Op)(nil),                   // 14: slimfaas.v1.Op
+	(*OpResult)(nil),             // 15: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 16: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 17: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 18: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 19: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 20: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 21: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 22: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 23: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 24: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 25: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 26: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 27: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 28: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 29: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 30: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 31: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 32: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 33: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 34: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 35: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 36: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 37: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 38: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 39: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 40: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 41: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 42: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 43: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 44: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 45: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 46: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 47: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 48: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 49: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 50: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 51: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 52: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 53: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 54: slimfaas.v1.GetResultResponse
+	(*ListCallsRequest)(nil),     // 55: slimfaas.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),    // 56: slimfaas.v1.ListCallsResponse
+	(*CancelCallsRequest)(nil),   // 57: slimfaas.v1.CancelCallsRequest
+	(*CancelCallsResponse)(nil),  // 58: slimfaas.v1.CancelCallsResponse
+	(*ListDeadRequest)(nil),      // 59: slimfaas.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),     // 60: slimfaas.v1.ListDeadResponse
+	(*RedriveRequest)(nil),       // 61: slimfaas.v1.RedriveRequest
+	(*RedriveResponse)(nil),      // 62: slimfaas.v1.RedriveResponse
+	(*PurgeRequest)(nil),         // 63: slimfaas.v1.PurgeRequest
+	(*PurgeResponse)(nil),        // 64: slimfaas.v1.PurgeResponse
+	(*Call)(nil),                 // 65: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 66: slimfaas.v1.FactsRequest
+	(*FactsResponse)(nil),        // 67: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 68: slimfaas.v1.Session
+	(*Lock)(nil),                 // 69: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 70: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 71: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 72: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 73: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 74: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 75: slimfaas.v1.ProcessStatus
+	(*CertificateStatus)(nil),    // 76: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 77: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 78: slimfaas.v1.AccessSettings
+	(*ConfigWarnings)(nil),       // 79: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 80: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 81: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 82: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 83: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 84: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 85: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 86: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 87: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 88: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 89: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 90: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 91: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 92: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 93: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 94: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 95: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 96: slimfaas.v1.FunctionRecord
+	(*OperatorStop)(nil),         // 97: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 98: slimfaas.v1.PortGrant
+	(*Replica)(nil),              // 99: slimfaas.v1.Replica
+	(*Identity)(nil),             // 100: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 101: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 102: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 103: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 104: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 105: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 106: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 107: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 108: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 109: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 110: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 111: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 112: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 113: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 114: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 115: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 116: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 117: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 118: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 119: slimfaas.v1.Attempts
+	(*Client)(nil),               // 120: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 121: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 122: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 123: slimfaas.v1.DemandReport
+	(*StreamProblem)(nil),        // 124: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 125: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 126: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 127: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 128: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 129: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 130: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 131: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 132: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 133: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 134: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 135: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 136: slimfaas.v1.EventResult
+	nil,                          // 137: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 138: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 139: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 140: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 141: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 142: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 143: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
-	13,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	14,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	15,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	18,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	19,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	20,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	21,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	22,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	23,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	24,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	25,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	27,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	16,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	17,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	136, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	137, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
+	15,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	16,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	19,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	20,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	21,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	22,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	23,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	24,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	25,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	26,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	138, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	139, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	37,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	138, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	140, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
 	3,   // 22: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	26,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	27,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
 	0,   // 24: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	32,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	33,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	42,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	35,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	45,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	36,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	37,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	40,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	41,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	43,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	44,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	10,  // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	48,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	33,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	34,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	45,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	34,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	33,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	34,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	43,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	36,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	46,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	37,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	38,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	41,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	42,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	44,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	45,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	11,  // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	49,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	34,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	35,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	46,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	35,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
 	4,   // 42: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
 	0,   // 43: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	46,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	47,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	49,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	64,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	64,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	47,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	48,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	50,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	65,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	65,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	5,   // 49: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	64,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	65,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
 	0,   // 51: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
 	5,   // 52: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
 	0,   // 53: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
 	0,   // 54: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	64,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	65,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
 	5,   // 56: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	67,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	68,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	69,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	70,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	68,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	69,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	70,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	71,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
 	3,   // 61: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	81,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	74,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	75,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	76,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	77,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	78,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	80,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	118, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	79,  // 70: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	73,  // 71: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	81,  // 72: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	92,  // 73: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	93,  // 74: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	94,  // 75: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	97,  // 76: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 77: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	96,  // 78: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	7,   // 79: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	101, // 80: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	101, // 81: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	100, // 82: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	8,   // 83: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	98,  // 84: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	99,  // 85: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	9,   // 86: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	135, // 87: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 88: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	94,  // 89: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	102, // 90: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 91: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	97,  // 92: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 93: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 94: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	111, // 95: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	109, // 96: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	110, // 97: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	110, // 98: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	120, // 99: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	119, // 100: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	119, // 101: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	113, // 102: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	112, // 103: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	115, // 104: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	74,  // 105: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	118, // 106: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 107: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	124, // 108: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	81,  // 109: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	123, // 110: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	139, // 111: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	122, // 112: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	128, // 113: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	74,  // 114: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	140, // 115: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	132, // 116: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	134, // 117: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	11,  // 118: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	30,  // 119: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	28,  // 120: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	50,  // 121: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	52,  // 122: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	58,  // 123: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	60,  // 124: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	62,  // 125: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	54,  // 126: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	56,  // 127: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	65,  // 128: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	71,  // 129: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	72,  // 130: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	38,  // 131: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	136, // 132: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	141, // 133: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	103, // 134: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	82,  // 135: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 136: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 137: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 138: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 139: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 140: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	12,  // 141: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	31,  // 142: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	29,  // 143: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	51,  // 144: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	53,  // 145: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	59,  // 146: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	61,  // 147: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	63,  // 148: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	55,  // 149: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	57,  // 150: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	66,  // 151: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	121, // 152: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	73,  // 153: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	39,  // 154: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	138, // 155: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	39,  // 156: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	104, // 157: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	83,  // 158: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 159: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 160: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 161: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 162: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 163: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	141, // [141:164] is the sub-list for method output_type
-	118, // [118:141] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	82,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	75,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	76,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	77,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	78,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	79,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	81,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	120, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	80,  // 70: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	74,  // 71: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	82,  // 72: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	93,  // 73: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	94,  // 74: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	95,  // 75: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	99,  // 76: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	7,   // 77: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	98,  // 78: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	97,  // 79: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 80: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	103, // 81: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	103, // 82: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	102, // 83: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 84: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 85: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	100, // 86: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	101, // 87: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 88: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	137, // 89: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	95,  // 90: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	95,  // 91: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	104, // 92: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	96,  // 93: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	99,  // 94: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	96,  // 95: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	95,  // 96: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	113, // 97: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	111, // 98: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	112, // 99: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	112, // 100: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	122, // 101: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	121, // 102: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	121, // 103: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	115, // 104: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	114, // 105: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	117, // 106: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	75,  // 107: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	120, // 108: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	95,  // 109: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	126, // 110: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	82,  // 111: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	125, // 112: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	141, // 113: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	124, // 114: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	130, // 115: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	75,  // 116: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	142, // 117: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	134, // 118: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	136, // 119: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	12,  // 120: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	31,  // 121: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	29,  // 122: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	51,  // 123: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	53,  // 124: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	59,  // 125: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	61,  // 126: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	63,  // 127: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	55,  // 128: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	57,  // 129: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	66,  // 130: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	72,  // 131: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	73,  // 132: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	39,  // 133: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	138, // 134: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	143, // 135: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	105, // 136: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	83,  // 137: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	85,  // 138: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	86,  // 139: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	87,  // 140: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	89,  // 141: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	91,  // 142: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 143: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	32,  // 144: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	30,  // 145: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	52,  // 146: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	54,  // 147: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	60,  // 148: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	62,  // 149: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	64,  // 150: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	56,  // 151: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	58,  // 152: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	67,  // 153: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	123, // 154: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	74,  // 155: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	40,  // 156: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	140, // 157: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	40,  // 158: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	106, // 159: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	84,  // 160: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	88,  // 161: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 162: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 163: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	90,  // 164: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	92,  // 165: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	143, // [143:166] is the sub-list for method output_type
+	120, // [120:143] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -11079,15 +11265,16 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[117].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[86].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[118].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[119].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   126,
+			NumEnums:      11,
+			NumMessages:   127,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
