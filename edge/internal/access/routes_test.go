@@ -1,0 +1,219 @@
+package access_test
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/edge/internal/events"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
+	"github.com/slimfaas/slimfaas/edge/internal/worker"
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// This file registers the real handlers of all routes that take part in a decision. The queue is another program, so
+// its replies are made here, and the table records how the edge has described the caller to it.
+
+var quotaRule = quota.Rule{Percent: 100, Log: discardLog}
+
+func newSlots() *quota.Pool { return quota.NewPool("slots", 1000, quotaRule) }
+
+func newBudget() *message.Budget { return message.NewBudget(1000, 1<<30, quotaRule) }
+
+func (e *edge) registerRoutes(isOpen bool) {
+	for family := route.Function; family < route.Home; family++ {
+		if family == route.Function || family.IsOperatorOnly() {
+			e.API.Handle(family, func(http.ResponseWriter, *http.Request, *httpapi.RequestInfo) {})
+		}
+	}
+	stopped := make(chan struct{})
+	close(stopped)
+	e.API.HandleHealth(func() error { return nil }, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	e.API.HandleHome("1.0")
+	e.API.HandleWake(func(*replica.Function) {}, nil)
+	e.API.HandleDashboard(httpapi.DashboardRoutes{
+		StreamEvents: func(context.Context, func([]byte) error) error { return nil },
+	})
+	e.API.HandleStatusStream(httpapi.StatusStream{
+		QueueLengths: func(context.Context) (map[string]uint64, error) { return map[string]uint64{}, nil },
+		StreamSlots:  newSlots(), Shutdown: stopped,
+	})
+	e.API.HandleData(httpapi.DataRoutes{
+		IsPublic: isOpen, ValueBudget: newBudget(), FileBudget: newBudget(), Log: discardLog,
+		SendToQueue: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
+			e.admittedAs = r.GetNamespace()
+			return &wire.DataResponse{Answer: answer(true)}, nil
+		},
+	})
+	e.API.HandleStreams(&httpapi.StreamRoutes{
+		IsAdministrationPublic: isOpen, Publish: e.publishMessage, SendToQueue: answerStreamRequest, Budget: newBudget(),
+		Log: discardLog,
+	})
+	e.workers = e.API.HandleWorkers(httpapi.WorkerRoutes{
+		Accept: e.acceptWorker, AllowAnyone: isOpen, OnPublicListener: true,
+	})
+	e.registerAsync()
+	e.registerEvents()
+	e.registerJobs()
+}
+
+func answer(isAllowed bool) *wire.AskResponse {
+	if isAllowed {
+		return &wire.AskResponse{Status: http.StatusNoContent}
+	}
+	return &wire.AskResponse{Status: http.StatusNotFound}
+}
+
+var kindNames = map[wire.CallerKind]string{
+	wire.CallerKind_CALLER_KIND_INTERNAL: "int", wire.CallerKind_CALLER_KIND_KEY: "key",
+	wire.CallerKind_CALLER_KIND_OUTSIDE: "ext",
+}
+
+// storedCalls has the function and path of each async call. The last byte of a call's ID is its index.
+var storedCalls = []string{"shop/x", "shop/admin", "vault/x", "vault/hook", "keyed/x", "nothing/x"}
+
+var (
+	anyID      = callID("shop/x")
+	deliveryID = callid.ID{6: 0x80, 8: 0x80}.ElementID() // delivers a message of the private stream to shop
+)
+
+func callID(call string) string {
+	return callid.ID{6: 0x70, 8: 0x80, 15: byte(slices.Index(storedCalls, call))}.String()
+}
+
+func storedCall(id []byte) *wire.Call {
+	name, _, _ := strings.Cut(storedCalls[id[15]], "/")
+	call := &wire.Call{Function: name, FinishedUnixMs: 1}
+	if callid.ID(id).IsStreamDelivery() {
+		call.Stream = "private"
+	}
+	return call
+}
+
+func (e *edge) registerAsync() {
+	e.API.HandleAsync(httpapi.AsyncRoutes{
+		SubmissionBudget: newBudget(), MaxBodyBytes: 1 << 20, MaxKeylessDelay: time.Hour, Log: discardLog,
+		Enqueue: func(_ context.Context, _ string, _ *wire.StoredRequest, o message.CallOptions) (string, error) {
+			e.admittedAs = kindNames[o.CallerKind]
+			return anyID, nil
+		},
+		SubmitOp: func(context.Context, *wire.Op) (*wire.OpResult, error) {
+			return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
+		},
+		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
+			return &wire.GetCallResponse{Call: storedCall(r.GetId())}, nil
+		},
+		GetResult: func(_ context.Context, r *wire.GetResultRequest) (*wire.GetResultResponse, error) {
+			result, err := proto.Marshal(&wire.StoredAnswer{Status: http.StatusOK})
+			return &wire.GetResultResponse{Call: storedCall(r.GetId()), Answer: result}, err
+		},
+	})
+}
+
+func (e *edge) registerEvents() {
+	pool := upstream.New()
+	e.t.Cleanup(pool.Close)
+	publisher := events.NewPublisher(events.Options{
+		Functions: e.Functions, Transport: pool, RecentDeliveries: &recent.AttemptLog{}, Log: discardLog,
+	})
+	e.t.Cleanup(publisher.Close)
+	e.API.HandleEvents(httpapi.EventRoutes{Publish: publisher.Publish, Budget: newBudget(), MaxBodyBytes: 1 << 20})
+}
+
+func scopeOf(stream string) streams.Scope {
+	return streams.Scope{Private: stream == "private", Namespace: "home"}
+}
+
+// publishMessage accepts a message by the queue's rule, and prepares its delivery to shop.
+func (e *edge) publishMessage(_ context.Context, m *wire.PublishMessage) (*wire.OpResult, error) {
+	if !streams.MayPublish(m.GetCaller(), scopeOf(m.GetStream())) {
+		return &wire.OpResult{Code: wire.Code_CODE_NOT_FOUND, Data: &wire.DataResponse{Answer: answer(false)}}, nil
+	}
+	stored := &wire.StoredRequest{}
+	if err := proto.Unmarshal(m.GetPayload(), stored); err != nil {
+		return nil, err
+	}
+	stored.Headers = append(stored.Headers, &wire.Header{Name: wire.HeaderStreamName, Values: []string{m.GetStream()}})
+	e.admittedAs = m.GetCaller().GetNamespace()
+	if shop, _ := e.Functions.Get("shop"); !message.PrepareStreamMessage(stored, shop.Record(), shop.Spec()) {
+		e.admittedAs = "dead"
+	}
+	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
+}
+
+func answerStreamRequest(_ context.Context, r *wire.StreamRequest) (*wire.StreamResponse, error) {
+	rule := streams.MayRead
+	switch {
+	case r.GetOperation() == wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH:
+		rule = streams.MayPublish
+	case streams.IsChange(r.GetOperation()):
+		rule = streams.MayAdminister
+	}
+	return &wire.StreamResponse{Answer: answer(rule(r.GetCaller(), scopeOf(r.GetStream())))}, nil
+}
+
+func (e *edge) acceptWorker(_ http.ResponseWriter, _ *http.Request, identity worker.Identity) {
+	switch {
+	case identity.KeyOwner != "":
+		e.admittedAs = "key"
+	case identity.AllowExternal:
+		e.admittedAs = "ext"
+	default:
+		e.admittedAs = cmp.Or(identity.Namespace, "int")
+	}
+}
+
+func (e *edge) noteJobCaller(kind wire.CallerKind, neighbor *wire.JobNeighbor) {
+	e.admittedAs = cmp.Or(strings.Join(neighbor.GetNamespaces(), ","), kindNames[kind])
+	if neighbor.GetLockedOut() {
+		e.admittedAs += "!"
+	}
+}
+
+func (e *edge) registerJobs() {
+	e.API.HandleJobs(httpapi.JobRoutes{
+		Log: discardLog,
+		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+			switch c := changes[0].GetChange().(type) {
+			case *wire.JobChange_Submit:
+				e.noteJobCaller(c.Submit.GetCallerKind(), c.Submit.GetNeighbor())
+			case *wire.JobChange_Cancel:
+				e.noteJobCaller(c.Cancel.GetCallerKind(), c.Cancel.GetNeighbor())
+			case *wire.JobChange_Put:
+				e.noteJobCaller(c.Put.GetSchedules()[0].GetCallerKind(), c.Put.GetNeighbor())
+			case *wire.JobChange_Drop:
+				e.noteJobCaller(c.Drop.GetCallerKind(), c.Drop.GetNeighbor())
+			}
+			return []*wire.OpResult{{Code: wire.Code_CODE_OK}}, nil
+		},
+		GetRun: func(_ context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
+			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())
+			return &wire.GetJobRunResponse{Run: &wire.JobRun{Id: r.GetId(), Output: []byte("printed")}}, nil
+		},
+		ListRuns: func(_ context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
+			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())
+			return &wire.ListJobRunsResponse{Found: true}, nil
+		},
+		ListJobs: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())
+			return &wire.ListJobsResponse{}, nil
+		},
+		ListSchedules: func(_ context.Context, r *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error) {
+			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())
+			return &wire.ListJobSchedulesResponse{Found: true}, nil
+		},
+	})
+}
