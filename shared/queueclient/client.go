@@ -114,6 +114,7 @@ type node struct {
 	payloads         wireconnect.QueueServiceClient // stored request bodies of async calls
 	table            wireconnect.TableServiceClient // the function table
 	jobs             wireconnect.JobServiceClient
+	hosts            wireconnect.HostServiceClient
 	workers          wireconnect.WorkerServiceClient
 	logs             wireconnect.LogServiceClient
 	operatorRequests wireconnect.AskServiceClient
@@ -229,6 +230,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
+		hosts:            wireconnect.NewHostServiceClient(rpcHTTP, url, options...),
 		workers:          wireconnect.NewWorkerServiceClient(rpcHTTP, url, options...),
 		logs:             wireconnect.NewLogServiceClient(bodyHTTP, url, options...),
 		operatorRequests: wireconnect.NewAskServiceClient(rpcHTTP, url, options...),

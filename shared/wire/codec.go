@@ -103,6 +103,9 @@ func acceptSize(a *Accept) int {
 		// Workload is field 16, the first whose tag takes two bytes.
 		size += protowire.SizeTag(16) + protowire.SizeBytes(n)
 	}
+	if n := len(a.GetAttributes()); n > 0 {
+		size += protowire.SizeTag(17) + protowire.SizeBytes(n)
+	}
 	return size
 }
 
@@ -172,7 +175,8 @@ func appendAccept(b []byte, a *Accept) []byte {
 	b = appendVarintField(b, 13, a.GetRunSession())
 	b = appendVarintField(b, 14, uint64(a.GetCallerKind()))
 	b = appendBytesField(b, 15, a.GetCaller())
-	return appendStringField(b, 16, a.GetWorkload())
+	b = appendStringField(b, 16, a.GetWorkload())
+	return appendBytesField(b, 17, a.GetAttributes())
 }
 
 func appendBytesField(b []byte, number protowire.Number, v []byte) []byte {
@@ -325,6 +329,8 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 			a.Caller = f.bytes()
 		case 16:
 			a.Workload = f.validString(f.bytes())
+		case 17:
+			a.Attributes = f.bytes()
 		default:
 			return false
 		}

@@ -66,6 +66,11 @@ type LocalWorkload struct {
 	Problems []string `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 
+	// Project is the Compose project, if any.
+	Project string `json:"project,omitempty"`
+	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
+	IgnoredHosts []string `json:"ignoredHosts,omitempty"`
+
 	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
 	Command string `json:"command,omitempty"`
 	Image   string `json:"image,omitempty"`

@@ -1196,7 +1196,9 @@ type Accept struct {
 	// requests, or is empty if the caller is unknown.
 	Caller []byte `protobuf:"bytes,15,opt,name=caller,proto3" json:"caller,omitempty"`
 	// workload is FunctionRecord.workload in the edge's table, which may differ from the queue's for a moment.
-	Workload      string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
+	Workload string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
+	// attributes is an encoded CallAttributes. It is not stored while a queue node runs an older release.
+	Attributes    []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1341,6 +1343,13 @@ func (x *Accept) GetWorkload() string {
 		return x.Workload
 	}
 	return ""
+}
+
+func (x *Accept) GetAttributes() []byte {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
 }
 
 // PutPart stores one part of the body of a call that will be accepted under this ID. Parts must arrive in order, and
@@ -3160,14 +3169,17 @@ func (x *Withdraw) GetReason() string {
 }
 
 type TryResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
-	Outcome       TryOutcome             `protobuf:"varint,3,opt,name=outcome,proto3,enum=slimfaas.v1.TryOutcome" json:"outcome,omitempty"`
-	Status        uint32                 `protobuf:"varint,4,opt,name=status,proto3" json:"status,omitempty"`
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	RetryAfterMs  uint64                 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"` // the function's Retry-After; 0 if it sent none
-	Answer        []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer, if the grant asked for it and the function responded
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Id           []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Fence        uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	Outcome      TryOutcome             `protobuf:"varint,3,opt,name=outcome,proto3,enum=slimfaas.v1.TryOutcome" json:"outcome,omitempty"`
+	Status       uint32                 `protobuf:"varint,4,opt,name=status,proto3" json:"status,omitempty"`
+	Error        string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	RetryAfterMs uint64                 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"` // the function's Retry-After; 0 if it sent none
+	Answer       []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer, if the grant asked for it and the function responded
+	// refused means that an access rule forbids the delivery, so the call becomes a dead letter whatever the function's
+	// retry settings are. For older leaders, the result also has the status 403.
+	Refused       bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3249,6 +3261,13 @@ func (x *TryResult) GetAnswer() []byte {
 		return x.Answer
 	}
 	return nil
+}
+
+func (x *TryResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
 }
 
 // ResultAck tells the edge that it no longer holds a call. The result is durable, or was rejected as CODE_STALE because
@@ -4422,8 +4441,10 @@ type Call struct {
 	// The next two fields are set if the call delivers a stream message.
 	Stream          string `protobuf:"bytes,15,opt,name=stream,proto3" json:"stream,omitempty"`
 	StreamMessageId string `protobuf:"bytes,16,opt,name=stream_message_id,json=streamMessageId,proto3" json:"stream_message_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// attributes is an encoded CallAttributes, or empty.
+	Attributes    []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -4566,6 +4587,13 @@ func (x *Call) GetStreamMessageId() string {
 		return x.StreamMessageId
 	}
 	return ""
+}
+
+func (x *Call) GetAttributes() []byte {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
 }
 
 type FactsRequest struct {
@@ -6581,6 +6609,10 @@ type FunctionRecord struct {
 	// assigns_ports is set by every scaler that knows about ports. If it is not set, the record says nothing about ports,
 	// and an edge keeps those that the function had.
 	AssignsPorts bool `protobuf:"varint,51,opt,name=assigns_ports,json=assignsPorts,proto3" json:"assigns_ports,omitempty"`
+	// project is the Compose project, if any. It tells a function from another one that takes over its name.
+	Project string `protobuf:"bytes,100,opt,name=project,proto3" json:"project,omitempty"`
+	// ignored_hosts are the host names of workloads that are ignored because this function has their name.
+	IgnoredHosts []string `protobuf:"bytes,101,rep,name=ignored_hosts,json=ignoredHosts,proto3" json:"ignored_hosts,omitempty"`
 	// group_holder names the member of an exclusive group that keeps this function, or a dependency, from running.
 	GroupHolder string `protobuf:"bytes,60,opt,name=group_holder,json=groupHolder,proto3" json:"group_holder,omitempty"`
 	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set by a scaler of an
@@ -6785,6 +6817,20 @@ func (x *FunctionRecord) GetAssignsPorts() bool {
 		return x.AssignsPorts
 	}
 	return false
+}
+
+func (x *FunctionRecord) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetIgnoredHosts() []string {
+	if x != nil {
+		return x.IgnoredHosts
+	}
+	return nil
 }
 
 func (x *FunctionRecord) GetGroupHolder() string {
@@ -10073,7 +10119,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\fR\x02id\x12$\n" +
 	"\x03run\x18\x06 \x01(\v2\x12.slimfaas.v1.GrantR\x03run\x12-\n" +
 	"\x04data\x18\a \x01(\v2\x19.slimfaas.v1.DataResponseR\x04data\x12+\n" +
-	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\"\xea\x03\n" +
+	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\"\x8a\x04\n" +
 	"\x06Accept\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -10094,7 +10140,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vcaller_kind\x18\x0e \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
 	"callerKind\x12\x16\n" +
 	"\x06caller\x18\x0f \x01(\fR\x06caller\x12\x1a\n" +
-	"\bworkload\x18\x10 \x01(\tR\bworkload\"\xad\x01\n" +
+	"\bworkload\x18\x10 \x01(\tR\bworkload\x12\x1e\n" +
+	"\n" +
+	"attributes\x18\x11 \x01(\fR\n" +
+	"attributes\"\xad\x01\n" +
 	"\aPutPart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x12\n" +
@@ -10225,7 +10274,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bWithdraw\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd0\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xea\x01\n" +
 	"\tTryResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x121\n" +
@@ -10233,7 +10282,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06status\x18\x04 \x01(\rR\x06status\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12$\n" +
 	"\x0eretry_after_ms\x18\x06 \x01(\x04R\fretryAfterMs\x12\x16\n" +
-	"\x06answer\x18\a \x01(\fR\x06answer\"X\n" +
+	"\x06answer\x18\a \x01(\fR\x06answer\x12\x18\n" +
+	"\arefused\x18\x1e \x01(\bR\arefused\"X\n" +
 	"\tResultAck\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12%\n" +
@@ -10304,7 +10354,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\"%\n" +
 	"\rPurgeResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\x88\x04\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\xa8\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -10324,7 +10374,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\areplica\x18\r \x01(\tR\areplica\x12\x1c\n" +
 	"\tbeginning\x18\x0e \x01(\fR\tbeginning\x12\x16\n" +
 	"\x06stream\x18\x0f \x01(\tR\x06stream\x12*\n" +
-	"\x11stream_message_id\x18\x10 \x01(\tR\x0fstreamMessageId\"V\n" +
+	"\x11stream_message_id\x18\x10 \x01(\tR\x0fstreamMessageId\x12\x1e\n" +
+	"\n" +
+	"attributes\x18\x11 \x01(\fR\n" +
+	"attributes\"V\n" +
 	"\fFactsRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
@@ -10471,7 +10524,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xba\a\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xf9\a\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -10497,7 +10550,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bworkload\x18! \x01(\tR\bworkload\x12\x1a\n" +
 	"\bwarnings\x18( \x03(\tR\bwarnings\x12,\n" +
 	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
-	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12!\n" +
+	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12\x18\n" +
+	"\aproject\x18d \x01(\tR\aproject\x12#\n" +
+	"\rignored_hosts\x18e \x03(\tR\fignoredHosts\x12!\n" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
 	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
 	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +

@@ -303,6 +303,63 @@ func (x *Header) GetValues() []string {
 	return nil
 }
 
+// CallAttributes are small facts that stay with a call until it is dropped, unlike its request. The queue's state
+// machine stores them as opaque bytes, so a new field needs no new storage format.
+type CallAttributes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// path is the raw path that was called, or a beginning of it with the same visibility. It is set only if the
+	// function had path rules.
+	Path string `protobuf:"bytes,1,opt,name=path" json:"path,omitempty"`
+	// private replaces path if that is too long to store, and its beginning has another visibility.
+	Private       bool `protobuf:"varint,2,opt,name=private" json:"private,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallAttributes) Reset() {
+	*x = CallAttributes{}
+	mi := &file_stored_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallAttributes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallAttributes) ProtoMessage() {}
+
+func (x *CallAttributes) ProtoReflect() protoreflect.Message {
+	mi := &file_stored_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallAttributes.ProtoReflect.Descriptor instead.
+func (*CallAttributes) Descriptor() ([]byte, []int) {
+	return file_stored_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *CallAttributes) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *CallAttributes) GetPrivate() bool {
+	if x != nil {
+		return x.Private
+	}
+	return false
+}
+
 var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
@@ -327,7 +384,10 @@ const file_stored_proto_rawDesc = "" +
 	"\aomitted\x18\x04 \x01(\tR\aomitted\"4\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06valuesB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
+	"\x06values\x18\x02 \x03(\tR\x06values\">\n" +
+	"\x0eCallAttributes\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\aprivate\x18\x02 \x01(\bR\aprivateB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
 
 var (
 	file_stored_proto_rawDescOnce sync.Once
@@ -341,12 +401,13 @@ func file_stored_proto_rawDescGZIP() []byte {
 	return file_stored_proto_rawDescData
 }
 
-var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_stored_proto_goTypes = []any{
-	(*StoredRequest)(nil), // 0: slimfaas.v1.StoredRequest
-	(*Publisher)(nil),     // 1: slimfaas.v1.Publisher
-	(*StoredAnswer)(nil),  // 2: slimfaas.v1.StoredAnswer
-	(*Header)(nil),        // 3: slimfaas.v1.Header
+	(*StoredRequest)(nil),  // 0: slimfaas.v1.StoredRequest
+	(*Publisher)(nil),      // 1: slimfaas.v1.Publisher
+	(*StoredAnswer)(nil),   // 2: slimfaas.v1.StoredAnswer
+	(*Header)(nil),         // 3: slimfaas.v1.Header
+	(*CallAttributes)(nil), // 4: slimfaas.v1.CallAttributes
 }
 var file_stored_proto_depIdxs = []int32{
 	3, // 0: slimfaas.v1.StoredRequest.headers:type_name -> slimfaas.v1.Header
@@ -371,7 +432,7 @@ func file_stored_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stored_proto_rawDesc), len(file_stored_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

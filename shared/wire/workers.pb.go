@@ -279,7 +279,7 @@ type WorkerJoin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
 	Function      *WorkerFunction        `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	CallsWait     bool                   `protobuf:"varint,3,opt,name=calls_wait,json=callsWait,proto3" json:"calls_wait,omitempty"` // set by the queue's leader: the function has unfinished calls
+	CallsWait     bool                   `protobuf:"varint,3,opt,name=calls_wait,json=callsWait,proto3" json:"calls_wait,omitempty"` // set by the queue's leader: something is stored under the name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -1,0 +1,55 @@
+package queueclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// WatchHosts returns the host names that functions use or have used. It waits up to r.WaitMs for a change.
+func (c *Client) WatchHosts(ctx context.Context, r *wire.WatchHostsRequest) (*wire.WatchHostsResponse, error) {
+	return callLeader(ctx, c, "reading the reserved hosts", time.Duration(r.GetWaitMs())*time.Millisecond,
+		func(ctx context.Context, n *node) (*connect.Response[wire.WatchHostsResponse], error) {
+			return n.hosts.WatchHosts(ctx, connect.NewRequest(r))
+		})
+}
+
+// StaleHosts is like WatchHosts, but needs no leader: it returns the newest list that any node has. Nodes of an older
+// release count as having an empty list.
+func (c *Client) StaleHosts(ctx context.Context) (*wire.WatchHostsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
+	defer cancel()
+	lists := make([]*wire.WatchHostsResponse, len(c.options.Endpoints))
+	errs := make([]error, len(lists))
+	var requests sync.WaitGroup
+	for i, url := range c.options.Endpoints {
+		requests.Go(func() {
+			response, err := c.node(url).hosts.WatchHosts(ctx, connect.NewRequest(&wire.WatchHostsRequest{AllowStale: true}))
+			switch {
+			case err == nil:
+				lists[i] = response.Msg
+			case connect.CodeOf(err) == connect.CodeUnimplemented:
+				lists[i] = &wire.WatchHostsResponse{}
+			default:
+				errs[i] = err
+			}
+		})
+	}
+	requests.Wait()
+	var newest *wire.WatchHostsResponse
+	for _, list := range lists {
+		if newest == nil || list.GetAppliedIndex() > newest.GetAppliedIndex() {
+			newest = list
+		}
+	}
+	if newest == nil {
+		return nil, fmt.Errorf("reading the reserved hosts: %w", errors.Join(append(errs, ErrNoLeader)...))
+	}
+	return newest, nil
+}
