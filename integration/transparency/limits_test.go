@@ -223,7 +223,7 @@ var notLimits = map[string]string{
 	"It belongs to a feature that a function or an operator must ask for.": `
 		call.nonWakingWaitTimeout call.nonWakingPollInterval call.leasePollInterval shed.minInterval
 		EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER
-		EDGE_ACCESS_LOG_PER_SECOND ports.admissionWaitTimeout ports.admissionPollInterval ports.maxAdmissionWaiters`,
+		EDGE_ACCESS_LOG_PER_SECOND`,
 	"It does not apply to sync calls on the public listener.": `
 		serve.IdleTimeout serve.http2WriteByteTimeout serve.readyCheckTimeout replica.runAddressTimeout EDGE_MAX_POLLS
 		EDGE_KEYLESS_MAX_DELAY EDGE_DELIVERIES EDGE_DELIVERY_BYTES EDGE_MAX_ASYNC_BODY EDGE_ASYNC_UPLOADS

@@ -1,8 +1,11 @@
-// Package access determines a caller's permissions from its address, by the same rules for every route.
+// Package access is the edge's access policy.
 //
-// There are two permissions. An internal caller may call private functions, and an operator may inspect and
-// control the installation. Any web page can make a browser send requests from the browser's address, so
-// requests from web pages get neither permission. The package does no I/O.
+// Rules.Identify finds out what a request's address grants, NewPrincipal adds its API keys, and Decide says whether
+// that principal may perform an action on a resource. testdata/decisions.txt shows the result for every route.
+//
+// An internal caller may call private functions, and an operator may inspect and control the installation. Any web
+// page can make a browser send requests from the browser's address, so requests from web pages get neither
+// permission. The package does no I/O.
 package access
 
 import (
@@ -54,17 +57,17 @@ type Caller struct {
 	Addr netip.Addr
 	// ViaTrustedProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
 	ViaTrustedProxy bool
-	// FromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
+	// fromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
 	// permissions from its address, even if a function's replica has the same address.
-	FromWebPage bool
-	// IsInternal is true if the caller may call every private function, because it is in InternalNetworks or
+	fromWebPage bool
+	// isInternal is true if the caller may call every private function, because it is in InternalNetworks or
 	// is a loopback caller on the internal listener. A function's replica is not covered by this field: it
-	// may call only the private functions of its own namespace, which package httpapi checks once the called
-	// function is known.
-	IsInternal bool
-	// IsOperator is true if the caller's address makes it an operator. Package httpapi also sets it for
+	// may call only the private functions of its own namespace.
+	isInternal bool
+	// isOperator is true if the caller's address makes it an operator. NewPrincipal also sets it for
 	// callers that present an operator's API key.
-	IsOperator bool
+	isOperator         bool
+	onInternalListener bool
 }
 
 // Identify returns the caller of a request and its permissions.
@@ -73,24 +76,25 @@ type Caller struct {
 // address, localhost or a subdomain of it, a name without dots, the DNS name of a Kubernetes Service, or one
 // of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
 // the edge, so that the Host header is the only sign that a request comes from that page. A loopback request
-// with any other host name is also marked FromWebPage. Otherwise it would get a replica's permissions on a
+// with any other host name is also marked fromWebPage. Otherwise it would get a replica's permissions on a
 // laptop, where replicas share the loopback address with the browser.
 func (r Rules) Identify(request Request) Caller {
 	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
+	caller.onInternalListener = request.OnInternalListener
 	isLoopback := caller.Addr.IsLoopback()
 	hostIsTrusted := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
 	hasOperatorAddress := request.OnInternalListener && (isLoopback || anyPrefixContains(r.OperatorNetworks, caller.Addr))
-	caller.FromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
+	caller.fromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
 		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
-	if caller.FromWebPage || !hostIsTrusted || !caller.Addr.IsValid() {
+	if caller.fromWebPage || !hostIsTrusted || !caller.Addr.IsValid() {
 		return caller
 	}
 	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
-	caller.IsInternal = inInternalNetwork || request.OnInternalListener && isLoopback
+	caller.isInternal = inInternalNetwork || request.OnInternalListener && isLoopback
 	if request.OnInternalListener {
-		caller.IsOperator = hasOperatorAddress
+		caller.isOperator = hasOperatorAddress
 	} else {
-		caller.IsOperator = r.OperatorsOnPublic && isLoopback && inInternalNetwork
+		caller.isOperator = r.OperatorsOnPublic && isLoopback && inInternalNetwork
 	}
 	return caller
 }

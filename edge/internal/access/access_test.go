@@ -47,13 +47,13 @@ func TestInternalCallerByAddress(t *testing.T) {
 		{"IPv6 zone is removed", "[fe80::1%eth0]:1", nil, false, "fe80::1"},
 	} {
 		caller := rules.Identify(access.Request{PeerAddr: access.ParsePeer(c.peer), ForwardedFor: c.forwardedFor, Host: "e"})
-		if got := caller.IsInternal; got != c.internal || caller.Addr.String() != c.wantAddr {
+		if got := caller.IsInternal(); got != c.internal || caller.Addr.String() != c.wantAddr {
 			t.Errorf("%s: internal %v as %v, want %v as %s", c.name, got, caller.Addr, c.internal, c.wantAddr)
 		}
 	}
 	if (access.Rules{}).Identify(access.Request{
 		PeerAddr: access.ParsePeer("127.0.0.1:1"), ForwardedFor: []string{"10.0.0.1"},
-	}).IsInternal {
+	}).IsInternal() {
 		t.Error("loopback is internal without being configured")
 	}
 }
@@ -130,7 +130,7 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 			OnInternalListener: c.onInternalListener,
 		})
 		got := strings.TrimSpace(
-			map[bool]string{true: internal}[caller.IsInternal] + " " + map[bool]string{true: operator}[caller.IsOperator])
+			map[bool]string{true: internal}[caller.IsInternal()] + " " + map[bool]string{true: operator}[caller.IsOperator()])
 		if got != c.want {
 			t.Errorf("%s is %q, want %q", c.name, got, c.want)
 		}
@@ -152,7 +152,7 @@ func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
 	} {
 		if got := (access.Rules{}).Identify(access.Request{
 			PeerAddr: netip.MustParseAddr(c.peer), Host: c.host,
-		}).FromWebPage; got != c.wantFromWebPage {
+		}).FromWebPage(); got != c.wantFromWebPage {
 			t.Errorf("%s as %s counts as a page: %v, want %v", c.peer, c.host, got, c.wantFromWebPage)
 		}
 	}
@@ -175,21 +175,21 @@ func FuzzCaller(f *testing.F) {
 		direct := rules.Identify(access.Request{
 			PeerAddr: access.ParsePeer("203.0.113.5:1"), ForwardedFor: []string{firstLine, secondLine},
 		})
-		if direct.ViaTrustedProxy || direct.IsInternal || direct.Addr.String() != "203.0.113.5" {
+		if direct.ViaTrustedProxy || direct.IsInternal() || direct.Addr.String() != "203.0.113.5" {
 			t.Errorf("%q, %q: direct caller: %+v", firstLine, secondLine, direct)
 		}
 		// The proxy appends its peer's address to the header that it received.
 		proxied := rules.Identify(access.Request{
 			PeerAddr: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{firstLine, secondLine + ", 203.0.113.6"},
 		})
-		if !proxied.ViaTrustedProxy || proxied.IsInternal || proxied.Addr.String() != "203.0.113.6" {
+		if !proxied.ViaTrustedProxy || proxied.IsInternal() || proxied.Addr.String() != "203.0.113.6" {
 			t.Errorf("%q, %q: behind one proxy: %+v", firstLine, secondLine, proxied)
 		}
 		// Two proxies: the external caller connects to the first, which connects to the second.
 		chain := rules.Identify(access.Request{
 			PeerAddr: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{firstLine, secondLine + ",203.0.113.6,192.0.2.3"},
 		})
-		if chain.IsInternal || chain.Addr.String() != "203.0.113.6" {
+		if chain.IsInternal() || chain.Addr.String() != "203.0.113.6" {
 			t.Errorf("%q, %q: behind two proxies: %+v", firstLine, secondLine, chain)
 		}
 	})
@@ -202,7 +202,7 @@ func TestBrowserGetsNoPermissionsAtLoopbackAliases(t *testing.T) {
 			request := access.Request{
 				PeerAddr: access.ParsePeer("127.0.0.1:1"), Host: host, UserAgent: agent, OnInternalListener: true,
 			}
-			if c := (access.Rules{}).Identify(request); c.IsOperator != wantPermissions || c.IsInternal != wantPermissions {
+			if c := (access.Rules{}).Identify(request); c.IsOperator() != wantPermissions || c.IsInternal() != wantPermissions {
 				t.Errorf("%s at %s: %+v", agent, host, c)
 			}
 		}

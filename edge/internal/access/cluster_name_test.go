@@ -25,8 +25,8 @@ func TestLookalikeServiceNameGivesBrowsersNoPermissions(t *testing.T) {
 		got := rules.Identify(Request{
 			PeerAddr: netip.MustParseAddr(c.peer), OnInternalListener: true, Host: c.host, UserAgent: c.userAgent,
 		})
-		if got.IsOperator != c.wantOperator {
-			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.userAgent, got.IsOperator, c.wantOperator)
+		if got.IsOperator() != c.wantOperator {
+			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.userAgent, got.IsOperator(), c.wantOperator)
 		}
 	}
 }

@@ -238,9 +238,3 @@ func (k *Keys) lookupHolder(key string) (name string, ok bool) {
 	name, ok = (*k.holders.Load())[sha256.Sum256([]byte(key))]
 	return name, ok
 }
-
-// IsHolderAllowed reports whether the named key holder is in allowedHolders. An empty list allows every
-// holder.
-func IsHolderAllowed(name string, allowedHolders []string) bool {
-	return len(allowedHolders) == 0 || slices.Contains(allowedHolders, name)
-}

@@ -31,7 +31,8 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/function/web/x", nil)
 		r.Header.Set("X-Forwarded-Prefix", "/apps")
 		info := &httpapi.RequestInfo{
-			Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaTrustedProxy: c.viaTrustedProxy},
+			Route: route.Parse(r.RequestURI), Function: f,
+			Caller: access.Principal{Caller: access.Caller{ViaTrustedProxy: c.viaTrustedProxy}},
 		}
 		response := http.Header{}
 		(&affinity{mode: "cookie", cookieName: affinityCookieName(r, info)}).responseHook(r, info)(f.Replicas()[0], response)

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -227,7 +228,8 @@ func (h *Handler) handleNoReplica(
 
 func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.RequestInfo) {
 	info.ExpectedUnavailable = true
-	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function), info.Caller.IsInternal)
+	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function),
+		info.Caller.May(access.SeeFailures))
 }
 
 // ServeAwaitReady responds with 204 once a replica of the function is ready, or with an error if wait expires
@@ -325,7 +327,7 @@ func newProxyCall(
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
 		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
 		OnResponse:           sessionAffinity.responseHook(r, info),
-		IsInternalCaller:     info.Caller.IsInternal,
+		IsInternalCaller:     info.Caller.May(access.SeeFailures),
 		ResponseTruncated:    &info.ResponseAborted,
 	}
 }

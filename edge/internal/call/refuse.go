@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
@@ -67,7 +68,7 @@ func (h *Handler) writeNoReplicaError(
 			p.Detail += "; send Prefer: wait=60 to wait for the next attempt"
 		}
 		p.Detail += ". GET /explain/" + f.Name() + " shows the reason."
-		if info.Caller.IsInternal {
+		if info.Caller.May(access.SeeFailures) {
 			p.Detail += f.Diagnosis()
 		}
 	case isReadyWithConcurrencyLimit(f):
@@ -85,10 +86,10 @@ func (h *Handler) writeNoReplicaError(
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
 			" (" + timeoutSource + "). GET /explain/" + f.Name() + " shows what it is waiting for."
-		if holder := f.GroupHolderFor(info.Caller.IsInternal); holder != "" {
+		if holder := f.GroupHolderFor(info.Caller.May(access.SeeFailures)); holder != "" {
 			p.Detail += " It is waiting for its turn in an exclusive group, which " + holder + " holds."
 		}
-		if info.Caller.IsInternal { // external callers get no details about the deployment
+		if info.Caller.May(access.SeeFailures) { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {
 				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + " (not ready yet)."

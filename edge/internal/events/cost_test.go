@@ -24,7 +24,7 @@ func newPublishFunc(tb testing.TB, otherFunctions int) func() {
 	tb.Cleanup(p.Close)
 	request := &wire.StoredRequest{Method: http.MethodPost}
 	return func() {
-		report, permitted, err := p.Publish(tb.Context(), "event-0", access.Caller{}, false, request, func() {})
+		report, permitted, err := p.Publish(tb.Context(), "event-0", &access.Principal{}, false, request, func() {})
 		if !permitted || err != nil {
 			tb.Fatal(permitted, err)
 		}

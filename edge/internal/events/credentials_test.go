@@ -45,7 +45,7 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 		request := &wire.StoredRequest{
 			Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "Authorization", Values: []string{"secret"}}},
 		}
-		caller := access.Caller{Addr: netip.MustParseAddr("203.0.113.9")}
+		caller := &access.Principal{Caller: access.Caller{Addr: netip.MustParseAddr("203.0.113.9")}}
 		report, permitted, err := fx.publisher.Publish(t.Context(), "e", caller, c.forwardCredentials, request, func() {})
 		if err != nil || !permitted {
 			t.Fatalf("%s: %v, %v", c.name, permitted, err)

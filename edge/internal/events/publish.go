@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,7 +23,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -94,7 +94,7 @@ var errClosed = errors.New("the edge is shutting down")
 // immediately if none was started. If forwardCredentials is set, every subscriber gets the publisher's
 // Authorization and Cookie headers; see credentialsFilter.
 func (p *Publisher) Publish(
-	ctx context.Context, event string, caller access.Caller, forwardCredentials bool, request *wire.StoredRequest,
+	ctx context.Context, event string, caller *access.Principal, forwardCredentials bool, request *wire.StoredRequest,
 	onDone func(),
 ) (report <-chan []*wire.EventResult, permitted bool, err error) {
 	subscribers := p.permittedSubscribers(event, caller)
@@ -111,7 +111,7 @@ func (p *Publisher) Publish(
 	go func() {
 		defer untrack()
 		defer onDone()
-		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(caller, forwardCredentials))
+		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(caller.Addr, forwardCredentials))
 	}()
 	return results, true, nil
 }
@@ -158,22 +158,20 @@ func (p *Publisher) Close() {
 }
 
 // permittedSubscribers returns the subscribers of the event that the caller may reach, sorted by name.
-func (p *Publisher) permittedSubscribers(event string, caller access.Caller) []*replica.Function {
+func (p *Publisher) permittedSubscribers(event string, caller *access.Principal) []*replica.Function {
 	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
-		subscription, ok := f.Spec().Subscription(event)
-		return !ok || !f.AcceptsEventsFrom(caller.Addr) ||
-			subscription.Visibility != function.Public && !caller.IsInternal && (caller.FromWebPage || !f.Trusts(caller.Addr))
+		return access.Decide(caller, access.ReachSubscriber, access.Resource{Function: f, Event: event}) != access.Allow
 	})
 }
 
 // credentialsFilter returns a function that reports whether a subscriber gets the publisher's Authorization
 // and Cookie headers. Subscribers in the publisher's namespace do, because they need to check them. All
 // subscribers do if there is only one namespace, or if forwardToAll is set.
-func (p *Publisher) credentialsFilter(caller access.Caller, forwardToAll bool) func(*replica.Function) bool {
+func (p *Publisher) credentialsFilter(publisher netip.Addr, forwardToAll bool) func(*replica.Function) bool {
 	if forwardToAll || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
-	return func(f *replica.Function) bool { return f.SharesNamespaceWith(caller.Addr) }
+	return func(f *replica.Function) bool { return f.SharesNamespaceWith(publisher) }
 }
 
 // deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with

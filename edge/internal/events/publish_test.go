@@ -80,7 +80,8 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 // subscriber that the caller may reach.
 func (f *fixture) mustPublish(event string, callerIsInternal bool) (<-chan []*wire.EventResult, bool) {
 	f.t.Helper()
-	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{IsInternal: callerIsInternal}, false,
+	caller := access.NewPrincipal(access.Caller{}, access.Keys{IsOperator: callerIsInternal}, access.Settings{}, nil)
+	report, permitted, err := f.publisher.Publish(f.t.Context(), event, &caller, false,
 		&wire.StoredRequest{
 			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
 		}, func() { f.onDoneCount.Add(1) })
@@ -280,7 +281,7 @@ func TestClosedPublisherRejectsEvents(t *testing.T) {
 	fx := newFixture(t, 1)
 	fx.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
 	fx.publisher.Close()
-	_, permitted, err := fx.publisher.Publish(t.Context(), "e", access.Caller{}, false,
+	_, permitted, err := fx.publisher.Publish(t.Context(), "e", &access.Principal{}, false,
 		&wire.StoredRequest{Method: "GET"}, func() { fx.onDoneCount.Add(1) })
 	if err == nil || !permitted || fx.onDoneCount.Load() != 1 {
 		t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, fx.onDoneCount.Load())

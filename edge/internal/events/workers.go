@@ -14,7 +14,7 @@ import (
 
 // MaxWorkerMessageBytes returns the largest message size that all workers (replicas connected by WebSocket)
 // receiving this event accept. It returns 0 if no worker receives it.
-func (p *Publisher) MaxWorkerMessageBytes(event string, caller access.Caller) (maxBytes int64) {
+func (p *Publisher) MaxWorkerMessageBytes(event string, caller *access.Principal) (maxBytes int64) {
 	for _, f := range p.permittedSubscribers(event, caller) {
 		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (maxBytes == 0 || workerLimit < maxBytes) &&
 			len(f.EventTargets()) > 0 {

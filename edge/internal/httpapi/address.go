@@ -22,13 +22,13 @@ func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *
 		return false
 	}
 	dashboardPort := a.PublishedPorts[internalAddr.Port]
-	identityIfOnInternalListener := a.AccessRules.Identify(access.Request{
+	onInternalListener := access.Principal{Caller: a.AccessRules.Identify(access.Request{
 		PeerAddr: info.Caller.Addr, Host: r.Host, OnInternalListener: true,
-	})
+	})}
 	switch {
-	case info.Caller.IsOperator && info.Caller.Addr.IsLoopback():
+	case info.Caller.May(access.SeeInternalPort):
 		dashboardPort = cmp.Or(dashboardPort, internalAddr.Port)
-	case dashboardPort == 0 || !usesLoopbackHost(r) || !identityIfOnInternalListener.IsOperator:
+	case dashboardPort == 0 || !usesLoopbackHost(r) || !onInternalListener.May(access.Operate):
 		return false
 	}
 	host := function.NormalizeHost(r.Host)

@@ -6,7 +6,7 @@
 //  1. serve.go starts the request and runs the other steps (dispatch).
 //  2. resolve.go handles CORS and load shedding, validates the request, and resolves its route (resolveRequest).
 //  3. identify.go, as part of step 2, determines who the caller is (identifyCaller).
-//  4. authorize.go looks up the function, and checks visibility, API keys and the body limit (authorize).
+//  4. authorize.go asks package access about the route's action, and checks the body limit (authorize).
 //  5. The handler of the route's family writes the response.
 //  6. record.go counts and logs the request, and ends its span (endRequest).
 //
@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/access/addresswait"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
@@ -114,17 +115,23 @@ type Options struct {
 // A Handler responds to the authorized requests of one route family.
 type Handler func(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 
+// A Precheck runs before access to a route is decided. It returns false after refusing the request.
+type Precheck func(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool
+
 // API dispatches requests. Set all handlers before the first request.
 type API struct {
 	Options
+	// PublicData, PublicStreams and OpenWorkers are as in access.Settings. They are set when their routes are registered.
+	PublicData, PublicStreams, OpenWorkers bool
+
 	// handlers is indexed by route.Family, of which route.Home is the last.
 	handlers             [route.Home + 1]Handler
+	prechecks            [route.Home + 1]Precheck
 	bodyLimits           map[route.Family]message.Limit // for families with their own body limit
 	startedAt            time.Time
-	functionTableWaiters atomic.Int64     // number of requests blocked in awaitFunctionTable
-	jobRunWaiters        atomic.Int64     // number of requests blocked in awaitJobRunAddress
+	functionTableWaiters atomic.Int64 // number of requests blocked in awaitFunctionTable
+	addressWaiter        addresswait.Waiter
 	dashboard            *DashboardRoutes // nil if the dashboard is disabled
-	dataIsPublic         bool             // external callers may use the /data routes
 	streams              *StreamRoutes    // nil until HandleStreams is called
 
 	proxyWarner untrustedProxyWarner
@@ -143,6 +150,9 @@ func New(options Options) *API {
 
 // Handle sets the handler of a family.
 func (a *API) Handle(family route.Family, h Handler) { a.handlers[family] = h }
+
+// SetPrecheck sets the precheck of a family.
+func (a *API) SetPrecheck(family route.Family, p Precheck) { a.prechecks[family] = p }
 
 // HandlerFor returns a handler that delegates to the family's handler. That handler is looked up for each
 // request, so it may be registered later.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -126,9 +127,10 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 		writeBadRequest(w, err.Error())
 		return
 	}
-	options.CallerKind, options.Caller = a.api.classifyCaller(r, info)
+	options.CallerKind = info.Caller.Kind()
+	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
-	if !a.checkDelayAllowed(w, options) || !checkCallFitsWorkers(w, r, info) {
+	if !a.checkDelayAllowed(w, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
 	reservation, err := a.SubmissionBudget.Reserve(info.QuotaKey())
@@ -321,31 +323,32 @@ func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if a.checkCallAccess(w, info, call.GetFunction()) {
+	if a.checkCallAccess(w, info, access.ManageCall, call) {
 		WriteJSON(w, callview.NewStatus(id, call))
 	}
 }
 
-// checkCallAccess reports whether the caller may access the async calls of a function. If not, it responds as
+// checkCallAccess reports whether the caller may perform an action on an async call. If not, it responds as
 // if the call did not exist.
-func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, function string) bool {
-	if !a.exemptionCoversFunction(function, info) {
+func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, action access.Action, call *wire.Call) bool {
+	if !a.exemptionCoversFunction(call.GetFunction(), info) {
 		deleteCORSHeaders(w.Header())
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	f, exists := a.FindFunction(function)
 	id, _ := callid.ParseElementID(info.Name) // the handler has refused an invalid ID
-	switch {
-	// The delivery of a message is not the call of any external caller, and its stream may be private.
-	case exists && info.MayCall(f, "") && (!id.IsStreamDelivery() || info.isInternalTo(f)):
-		return a.checkAPIKey(w, info, f) // reading a call needs the same key as making the call
-	case info.Caller.IsInternal:
+	resource := access.Resource{IsStreamDelivery: id.IsStreamDelivery()}
+	f, exists := a.FindFunction(call.GetFunction())
+	if exists {
+		resource.Function = f
+	}
+	switch decision := access.Decide(&info.Caller, action, resource); {
+	case decision == access.Allow:
 		return true
 	case !exists && !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:
-		Refuse(w, validate.NotFound())
+		RefuseAccess(w, action, decision)
 	}
 	return false
 }

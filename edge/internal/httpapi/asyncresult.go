@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
@@ -33,7 +34,7 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if !a.checkCallAccess(w, info, response.GetCall().GetFunction()) {
+	if !a.checkCallAccess(w, info, access.ManageCall, response.GetCall()) {
 		return
 	}
 	result, err := routes.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id[:]}}})
@@ -90,7 +91,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if !a.checkCallAccess(w, info, call.GetFunction()) {
+	if !a.checkCallAccess(w, info, access.ReadResult, call) {
 		return
 	}
 	switch {

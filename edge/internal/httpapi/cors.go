@@ -22,7 +22,7 @@ func (a *API) handleCORS(
 	requestRoute, policy := a.peekRoute(r, info), a.Cors
 	switch {
 	// Only the /data routes have an entry in dataTables.
-	case a.dataIsPublic && dataTables[requestRoute.Family] != 0, a.isPublicStreamAdministration(requestRoute.Family):
+	case a.PublicData && dataTables[requestRoute.Family] != 0, a.isPublicStreamAdministration(requestRoute.Family):
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
 		policy = a.strictCors(r, info, requestRoute)

@@ -34,7 +34,7 @@ func (a *API) HandleDashboard(routes DashboardRoutes) {
 	a.dashboard = &routes
 	a.Handle(route.DashboardStream, routes.serveStream)
 	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-		if !info.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(info.Subpath, "/")) {
+		if !assets.Serve(w, r, strings.TrimPrefix(info.Subpath, "/")) {
 			Refuse(w, validate.NotFound())
 		}
 	})

@@ -7,12 +7,12 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -55,6 +55,7 @@ type DataRoutes struct {
 	UploadSlots, DownloadSlots, LongPollSlots *quota.Pool
 	Shutdown                                  <-chan struct{} // closed when the edge shuts down
 	Log                                       *slog.Logger
+	api                                       *API
 	warnings                                  *throttledLog
 	watches                                   *watchSet
 	chargedResponses                          *sync.Map // responses in transit that are already charged to a memory budget
@@ -70,68 +71,54 @@ var dataTables = [route.Home + 1]wire.DataTable{
 
 // HandleData registers /data/sets, /data/hashsets and /data/files.
 func (a *API) HandleData(routes DataRoutes) {
+	routes.api = a
 	routes.warnings = &throttledLog{}
 	routes.watches = &watchSet{byVersion: map[valueVersion]*watch{}}
 	routes.chargedResponses = &sync.Map{}
-	a.dataIsPublic = routes.IsPublic
+	a.PublicData = routes.IsPublic
 	for family, table := range dataTables {
 		if table != 0 {
+			a.SetPrecheck(route.Family(family), routes.precheck)
 			a.Handle(route.Family(family), routes.serve)
 		}
 	}
 }
 
-// authorizeData reports whether the caller may use /data, and sets info.dataNamespace. If not, it has written
-// the refusal.
-func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
-	if !a.dataIsPublic && !a.FunctionTableSynced() { // the function table maps callers to namespaces
+// precheck refuses pages of other origins, and callers that cannot be identified yet.
+func (d DataRoutes) precheck(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	if d.IsPublic {
+		return d.api.checkDataOrigin(w, r, info)
+	}
+	if !d.api.FunctionTableSynced() { // the function table maps callers to namespaces
 		refuseFunctionTableNotSynced(w)
 		return false
 	}
-	if a.dataIsPublic && !a.checkDataOrigin(w, r, info) {
-		return false
-	}
-	// With a nil function, it is enough that the caller is internal to any one function. A job run that has
-	// just started may be recognized only after a wait, so the check is then repeated.
-	isInternal := a.isInternalToFunctionOrAny(info, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, info) &&
-		a.isInternalToFunctionOrAny(info, nil)
-	switch {
-	case !a.dataIsPublic && !isInternal:
-		problem.Write(w, data.NotFound())
-		return false
-	case !isInternal && a.CallerKeys != nil && info.KeyHolder == "":
-		refuseAPIKey(w, false) // the caller sent no known key
-		return false
-	}
-	namespaceIsKnown := true
-	if !a.dataIsPublic && !info.Caller.FromWebPage {
-		info.dataNamespace, namespaceIsKnown = a.Functions.DataNamespaceOf(info.Caller.Addr)
-	}
-	switch requestedNamespace := data.ParseQuery(info.Query)["namespace"]; {
-	case requestedNamespace == "":
-	case !info.Caller.IsInternal &&
-		(!isInternal || !slices.Contains(a.Functions.NamespacesTrusting(info.Caller.Addr), requestedNamespace)):
-		problem.Write(w, data.NotFound())
-		return false
-	case !info.Caller.IsInternal: // allowed: a replica requested a namespace that trusts it
-	case !function.ValidName(requestedNamespace):
+	return true
+}
+
+// namespaceOf returns the namespace of a request, which is empty for SlimFaas's own. ok is false after a refusal.
+func (d DataRoutes) namespaceOf(w http.ResponseWriter, info *RequestInfo) (namespace string, ok bool) {
+	switch requested := data.ParseQuery(info.Query)["namespace"]; {
+	case requested == "" || !info.Caller.May(access.ChooseNamespace): // a replica may name only its own
+		namespace, ok = info.Caller.DataNamespace()
+	case !function.ValidName(requested):
 		writeBadRequest(w, "The namespace parameter must be a valid namespace name, such as team-a.")
-		return false
+		return "", false
 	default:
-		info.dataNamespace, namespaceIsKnown = a.Functions.ResolveDataNamespace(requestedNamespace)
+		namespace, ok = d.api.Functions.ResolveDataNamespace(requested)
 	}
-	if !namespaceIsKnown {
+	if !ok {
 		data.WriteProblem(w, data.Unavailable("the namespace of this request is not known yet. Check that at least one "+
 			"function exists and that the scalers are upgraded."))
 	}
-	return namespaceIsKnown
+	return namespace, ok
 }
 
 // parseDataRequest builds the request for the queue, without a body. It returns nil after refusing an invalid
 // request.
-func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) *wire.DataRequest {
+func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo, namespace string) *wire.DataRequest {
 	request := &wire.DataRequest{
-		Method: r.Method, Table: dataTables[info.Family], Namespace: info.dataNamespace, Id: []byte(info.Name),
+		Method: r.Method, Table: dataTables[info.Family], Namespace: namespace, Id: []byte(info.Name),
 		Query: []byte(info.Query), IfMatch: toByteSlices(r.Header["If-Match"]),
 		IfNoneMatch: toByteSlices(r.Header["If-None-Match"]),
 	}
@@ -185,7 +172,11 @@ func toByteSlices(values []string) (byteSlices [][]byte) {
 }
 
 func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	request := parseDataRequest(w, r, info)
+	namespace, ok := d.namespaceOf(w, info)
+	if !ok {
+		return
+	}
+	request := parseDataRequest(w, r, info, namespace)
 	if request == nil {
 		return
 	}
@@ -195,7 +186,6 @@ func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *RequestI
 	}
 	var longPollResponse *wire.DataResponse
 	if request.GetMethod() == http.MethodGet && info.Name != "" {
-		var ok bool
 		longPollResponse, ok = d.waitForChange(w, r, info, request)
 		if !ok {
 			return

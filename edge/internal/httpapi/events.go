@@ -23,12 +23,12 @@ type EventRoutes struct {
 	// false if the publisher may not reach any subscriber. release is called once, when the request's memory
 	// is no longer needed.
 	Publish func(
-		ctx context.Context, event string, publisher access.Caller, forwardCredentials bool, request *wire.StoredRequest,
-		release func(),
+		ctx context.Context, event string, publisher *access.Principal, forwardCredentials bool,
+		request *wire.StoredRequest, release func(),
 	) (resultsCh <-chan []*wire.EventResult, permitted bool, err error)
 	// MaxWorkerMessageBytes returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
 	// no worker subscribes.
-	MaxWorkerMessageBytes func(event string, publisher access.Caller) int64
+	MaxWorkerMessageBytes func(event string, publisher *access.Principal) int64
 	// Budget limits the number and memory of the events that are being delivered at one time.
 	Budget *message.Budget
 	// MaxBodyBytes is the largest request body that an event may have.
@@ -70,7 +70,7 @@ func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *
 	}
 	request := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
 	forwardCredentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
-	resultsCh, permitted, err := e.Publish(r.Context(), info.Name, info.Caller, forwardCredentials, request,
+	resultsCh, permitted, err := e.Publish(r.Context(), info.Name, &info.Caller, forwardCredentials, request,
 		reservation.Release)
 	switch {
 	case err != nil:

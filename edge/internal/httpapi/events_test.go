@@ -30,11 +30,11 @@ func newEventsFixture(t *testing.T) *eventsFixture {
 	fx.api.MaxBodyBytes = 1 << 20
 	fx.api.HandleEvents(httpapi.EventRoutes{
 		Publish: func(
-			_ context.Context, event string, publisher access.Caller, _ bool, request *wire.StoredRequest, release func(),
+			_ context.Context, event string, publisher *access.Principal, _ bool, request *wire.StoredRequest, release func(),
 		) (<-chan []*wire.EventResult, bool, error) {
 			defer release()
 			fx.publishCalls++
-			if event != "reload" && (event != "inside" || !publisher.IsInternal && !fx.functions.Trusts(publisher.Addr)) {
+			if event != "reload" && (event != "inside" || publisher.Kind() != wire.CallerKind_CALLER_KIND_INTERNAL) {
 				return nil, false, nil
 			}
 			fx.published = append(fx.published, request)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/portview"
@@ -19,8 +20,7 @@ const healthCheckTimeout = 3 * time.Second
 // With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead. An older edge ignores that
 // parameter, and so still reports its issues.
 func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *RequestInfo) {
-	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
-		!r.URL.Query().Has("troubles") {
+	if a.HealthIssues == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
 		return
 	}
 	if a.Diagnose != nil && r.URL.Query().Has("checks") {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
@@ -66,17 +67,11 @@ func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
 	return "Asleep"
 }
 
-// maySeeDetails reports whether the caller may see the edge's version and the reasons for scaling decisions.
-// To an external caller, GET / reveals no more than /status-functions does.
-func (info *RequestInfo) maySeeDetails() bool {
-	return info.OnInternalListener || info.Caller.IsInternal || info.Caller.IsOperator
-}
-
 // homeEntry returns the entry for f, with only the details that the caller may see.
 func (info *RequestInfo) homeEntry(f *replica.Function) homeFunction {
 	s := info.visibleStatus(f)
 	entry := homeFunction{functionStatus: s, State: stateFromReplicaCounts(f, s)}
-	if info.maySeeDetails() && info.maySeeReplicaCount(f) || info.isInternalTo(f) {
+	if info.Caller.MayFor(access.SeeScaling, f) {
 		row := dashboard.DescribeFunction(f)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
 	}
@@ -105,7 +100,7 @@ func (a *API) HandleHome(version string) {
 			}
 		}
 		response := homeResponse{Functions: []homeFunction{}, Links: []homeLink{}}
-		if info.maySeeDetails() {
+		if info.Caller.May(access.SeeVersion) {
 			response.Version = version
 		}
 		for _, f := range a.Functions.All() {

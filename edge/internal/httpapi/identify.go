@@ -50,6 +50,17 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	return identity
 }
 
+// authenticate removes the API keys from a request, and returns its principal.
+func (a *API) authenticate(r *http.Request, caller access.Caller) access.Principal {
+	var keys access.Keys
+	keys.Holder, _ = a.CallerKeys.AuthenticateAndStripKey(r.Header)
+	_, keys.IsOperator = a.OperatorKeys.AuthenticateAndStripKey(r.Header)
+	return access.NewPrincipal(caller, keys, access.Settings{
+		HasKeys: a.CallerKeys != nil, PublicData: a.PublicData, PublicStreams: a.PublicStreams,
+		OpenWorkers: a.OpenWorkers, OperatorRoutesOnPublic: a.OperatorRoutesOnPublic,
+	}, a.Functions)
+}
+
 func firstValue(values []string) string {
 	if len(values) == 0 {
 		return ""

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -114,14 +115,12 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 		return
 	}
 	submit := &wire.JobSubmit{Id: id[:], Job: jobName, Request: body}
-	kind, callerID := j.api.classifyCaller(r, info)
-	// The Neighbor field of each job request lists the namespaces in which the caller counts as internal. It
-	// is nil if CallerKind applies in all of them.
-	submit.CallerKind, submit.Neighbor = kind, j.api.callerNamespaceTrust(info, kind)
+	submit.CallerKind, submit.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
 		submit.IdempotencyKey = options.IdempotencyKey
 		submit.RequestHash = hash[:wire.RequestHashSize]
+		callerID := info.CallerID(r)
 		submit.Caller = callerID[:]
 	}
 	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
@@ -188,10 +187,10 @@ func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) 
 }
 
 func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID) {
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Cancel{
-			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind)},
+			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor},
 		},
 	})
 	switch {
@@ -216,9 +215,9 @@ func (j JobRoutes) serveRunStatus(
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.GetRun(ctx, &wire.GetJobRunRequest{
-		Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
+		Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor,
 		WaitMs: uint64(wait.Milliseconds()),
 	})
 	if err != nil {
@@ -234,8 +233,7 @@ func (j JobRoutes) serveRunStatus(
 		return
 	}
 	status := job.StatusOf(run)
-	if !info.Caller.IsOperator {
-		// Only operators may see what the run has printed.
+	if !info.Caller.May(access.SeeRunOutput) {
 		status.Output = nil
 	}
 	WriteJSON(w, status)
@@ -266,9 +264,9 @@ func dotNetTicks(unixMs int64) int64 {
 func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.ListRuns(ctx, &wire.ListJobRunsRequest{
-		Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
+		Job: jobName, CallerKind: kind, Neighbor: neighbor,
 	})
 	switch {
 	case err != nil:
@@ -325,9 +323,9 @@ type runningJob struct {
 func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.ListJobs(ctx, &wire.ListJobsRequest{
-		CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
+		CallerKind: kind, Neighbor: neighbor,
 	})
 	switch {
 	case err != nil:

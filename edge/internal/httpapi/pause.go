@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/hold"
@@ -36,7 +37,7 @@ func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
 	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
-		if !info.Caller.IsInternal && !info.Caller.IsOperator { // external callers do not learn the names of dependencies
+		if !info.Caller.May(access.SeeDependencies) {
 			pausedFunction = "another function"
 		}
 		p.Title = "Dependency paused"

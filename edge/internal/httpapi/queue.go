@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -58,7 +59,7 @@ func (a *API) forwardToQueue(q QueueRoutes, w http.ResponseWriter, r *http.Reque
 	response, err := q.SendToLeader(ctx, &wire.AskRequest{
 		Method: r.Method, Route: []byte(path), Function: []byte(a.canonicalFunctionName(functionName)),
 		Query:    []byte(info.Query),
-		Operator: info.Caller.IsOperator,
+		Operator: info.Caller.May(access.Operate),
 	})
 	log := q.Log.With("route", r.Method+" "+path, "fn", functionName)
 	if err != nil {

@@ -5,8 +5,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // Refuse writes a validate.Refusal as an application/problem+json response.
@@ -49,5 +52,38 @@ func refuseFunctionTableNotSynced(w http.ResponseWriter) {
 		RetryAfter: time.Second,
 		Type:       "urn:slimfaas:no-table", Title: "Edge is starting", Status: http.StatusServiceUnavailable,
 		Detail: "This edge has not loaded the function table yet. Retry in a second.",
+	})
+}
+
+// RefuseAccess responds to a request whose action the policy has denied.
+func RefuseAccess(w http.ResponseWriter, action access.Action, decision access.Decision) {
+	switch {
+	case decision == access.DenyNoKey:
+		refuseMissingKey(w, action)
+	case decision == access.DenyKeyHolder:
+		Refuse(w, validate.Refusal{
+			Status: http.StatusForbidden, Type: "key-not-for-this", Title: "API key not authorized",
+			Detail: "This API key may not call the function. Use a key whose name is listed in the function's " +
+				"SlimFaas/RequireKey annotation.",
+		})
+	case action == access.UseData:
+		problem.Write(w, data.NotFound())
+	case action == access.UseStreams:
+		streams.WriteProblem(w, streams.NotFound())
+	default:
+		Refuse(w, validate.NotFound())
+	}
+}
+
+func refuseMissingKey(w http.ResponseWriter, action access.Action) {
+	detail := "Send an API key in the SlimFaas-Api-Key header or as Authorization: Bearer. The operator of this " +
+		"installation issues keys (EDGE_API_KEYS_FILE)."
+	if action == access.RegisterWorker {
+		detail = "An external worker must send an API key from EDGE_API_KEYS_FILE, as ws://name:key@host/ws or as ?key=. " +
+			"EDGE_WORKERS lists the function names that each key may register."
+	}
+	w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
+	Refuse(w, validate.Refusal{
+		Status: http.StatusUnauthorized, Type: "key-required", Title: "API key required", Detail: detail,
 	})
 }

@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"crypto/sha256"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
@@ -23,9 +26,7 @@ type RequestInfo struct {
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
 	// Caller is the original client, after trusted proxies have been resolved.
-	Caller access.Caller
-	// KeyHolder is the name under which the caller's API key is listed, or empty if no valid key was sent.
-	KeyHolder string
+	Caller access.Principal
 	// IsPreflight is true for a CORS preflight request that is forwarded to the function.
 	IsPreflight bool
 	// AcceptedStatus is the response status for an accepted async call. Zero means 202.
@@ -47,20 +48,31 @@ type RequestInfo struct {
 	bodyLimit         message.Limit  // the maximum size of the request body
 	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
 	stallStream       *stall.Stream  // nil unless the request is an HTTP/2 stream that may stall
+	hasAwaitedAddress bool           // see API.AwaitAddress
 	wasShed           bool           // the request was refused because of CPU overload
 
 	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the
 	// functions' annotations allow.
 	strictOriginsExemption strictOriginsExemption
-
-	dataNamespace string // the namespace of /data requests; empty means SlimFaas's own
 }
 
 // QuotaKey returns the identity to which per-caller limits apply. Internal callers get the zero value, which
 // has no per-caller limit.
 func (info *RequestInfo) QuotaKey() quota.Caller {
-	if info.Caller.IsInternal {
+	if info.Caller.May(access.ExceedQuota) {
 		return quota.Caller{}
 	}
-	return quota.CallerOf(info.KeyHolder, info.Caller.Addr)
+	return quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr)
+}
+
+// CallerID keeps the idempotency keys of different callers apart. It is a hash of the name of the API key's holder, or
+// else of the Authorization header, or else of the address.
+func (info *RequestInfo) CallerID(r *http.Request) (id message.CallerID) {
+	identityParts := []string{"caller", quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr).Name()}
+	if authorizations := r.Header["Authorization"]; info.Caller.KeyHolder == "" && len(authorizations) > 0 {
+		identityParts = append([]string{"authorization"}, authorizations...)
+	}
+	sum := sha256.Sum256([]byte(strings.Join(identityParts, "\x00")))
+	copy(id[:], sum[:])
+	return id
 }

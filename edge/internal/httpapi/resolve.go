@@ -56,12 +56,8 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 		return nil
 	}
 	info.Route = requestRoute
-	info.Caller = identity.caller
 	info.callerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
-	info.KeyHolder, _ = a.CallerKeys.AuthenticateAndStripKey(r.Header)
-	if _, hasOperatorKey := a.OperatorKeys.AuthenticateAndStripKey(r.Header); hasOperatorKey {
-		info.Caller.IsOperator, info.Caller.IsInternal = true, true
-	}
+	info.Caller = a.authenticate(r, identity.caller)
 	return w
 }
 

@@ -70,14 +70,14 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 		writeBadRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	putChange, err := newJobPut(jobName, options.IdempotencyKey, schedules)
 	if err != nil {
 		j.writeQueueError(w, "", err)
 		return
 	}
 	// Neighbor lists the namespaces in which the caller counts as internal.
-	putChange.Neighbor = j.api.callerNamespaceTrust(info, kind)
+	putChange.Neighbor = neighbor
 	ids := make([]idResponse, 0, len(schedules))
 	for _, entry := range putChange.GetSchedules() {
 		entry.CallerKind = kind
@@ -185,9 +185,9 @@ type listedSchedule struct {
 func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
-		Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
+		Job: jobName, CallerKind: kind, Neighbor: neighbor,
 	})
 	switch {
 	case err != nil:
@@ -224,10 +224,10 @@ func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *R
 func (j JobRoutes) deleteSchedule(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID,
 ) {
-	kind, _ := j.api.classifyCaller(r, info)
+	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{
-			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind)},
+			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor},
 		},
 	})
 	switch {

@@ -77,7 +77,7 @@ func (a *API) dispatch(w http.ResponseWriter, r *http.Request, info *RequestInfo
 	w = a.resolveRequest(w, r, info)
 	if info.stallStream != nil {
 		// Unlike QuotaKey, this tells internal callers apart, so that one cannot displace the others.
-		info.stallStream.SetCaller(quota.CallerOf(info.KeyHolder, info.Caller.Addr))
+		info.stallStream.SetCaller(quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr))
 	}
 	if w != nil && a.authorize(w, r, info) {
 		a.handlers[info.Family](w, r, info)

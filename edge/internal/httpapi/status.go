@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -39,19 +39,13 @@ func unredactedStatus(f *replica.Function) functionStatus {
 	return status
 }
 
-// maySeeReplicaCount reports whether the caller may see how many replicas a function has, and the reason for
-// that number.
-func (info *RequestInfo) maySeeReplicaCount(f *replica.Function) bool {
-	return f.Spec().DefaultVisibility == function.Public || info.Caller.IsOperator || info.isInternalTo(f)
-}
-
 // visibleStatus returns the status of a function as the caller may see it. For a private function, an
 // external caller sees 1 replica (awake) or 0 instead of the real count. The function cannot be hidden
 // completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
 // listed function and wait until each has a replica.
 func (info *RequestInfo) visibleStatus(f *replica.Function) functionStatus {
 	status := unredactedStatus(f)
-	if !info.maySeeReplicaCount(f) {
+	if !info.Caller.MayFor(access.SeeReplicaCount, f) {
 		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
 	}
 	return status

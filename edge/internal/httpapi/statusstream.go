@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -124,7 +125,7 @@ func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, info *Req
 // would suggest that the work is done.
 func (a *API) visibleState(ctx context.Context, info *RequestInfo, stream StatusStream) stateEvent {
 	functions := a.Functions.All()
-	maySeeDetails := func(f *replica.Function) bool { return info.Caller.IsOperator || info.isInternalTo(f) }
+	maySeeDetails := func(f *replica.Function) bool { return info.Caller.MayFor(access.SeeSettings, f) }
 	var queueLengths map[string]uint64
 	hasQueueLengths := false
 	if slices.ContainsFunc(functions, maySeeDetails) {

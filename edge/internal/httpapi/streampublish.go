@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/callid"
@@ -85,14 +86,13 @@ func (s *StreamRoutes) publishLargeBody(
 		return
 	}
 	defer s.UploadSlots.Release(info.QuotaKey(), 1)
-	if !caller.GetInNamespace() && s.api.awaitJobRunAddress(r, info) { // the body cannot be sent twice
+	if !caller.GetInNamespace() && s.api.AwaitAddress(r, info) { // the body cannot be sent twice
 		caller = s.identifyCaller(w, info)
 	}
 	if caller == nil || !s.checkPublish(w, r, info, info.Name, caller) {
 		return
 	}
-	kind, _ := s.api.classifyCaller(r, info)
-	err := s.Upload(r.Context(), body, kind, func(m *wire.PublishMessage) (isRefused bool) {
+	err := s.Upload(r.Context(), body, info.Caller.Kind(), func(m *wire.PublishMessage) (isRefused bool) {
 		w.Header()["Connection"] = connection
 		m.Caller = caller
 		return s.publish(w, r, info, m, nil)
@@ -139,7 +139,7 @@ func (s *StreamRoutes) publish(
 	// A job run that has just started may not have been recognized as an internal caller.
 	refusal := result.GetData().GetAnswer()
 	if refusal.GetStatus() == http.StatusNotFound && m.GetParts() == 0 && !m.GetCaller().GetInNamespace() &&
-		s.api.awaitJobRunAddress(r, info) {
+		s.api.AwaitAddress(r, info) {
 		caller := s.identifyCaller(w, info)
 		if caller == nil {
 			return true
@@ -162,7 +162,7 @@ func (s *StreamRoutes) newStoredMessage(
 	r *http.Request, info *RequestInfo, caller *wire.StreamCaller, body []byte,
 ) *wire.StoredRequest {
 	stored := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
-	stored.Publisher = &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
+	stored.Publisher = access.PublisherOf(caller)
 	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(headerForwardCredentials), "true") {
 		credentials := message.TakeCredentials(stored)
 		if namespace, ok := s.api.Functions.OnlyNamespace(); ok && len(credentials) > 0 {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -50,6 +51,9 @@ type StreamRoutes struct {
 func (a *API) HandleStreams(routes *StreamRoutes) {
 	routes.api, routes.maxInlineBodyBytes = a, inlineBodyLimit(a.RequestLimits)
 	a.streams = routes
+	a.PublicStreams = routes.IsAdministrationPublic
+	a.SetPrecheck(route.Streams, routes.precheckAdministration)
+	a.SetPrecheck(route.Stream, routes.precheckAdministration)
 	a.Handle(route.PublishStream, routes.servePublish)
 	a.Handle(route.Streams, routes.serveAdministration)
 	a.Handle(route.Stream, routes.serveAdministration)
@@ -58,7 +62,7 @@ func (a *API) HandleStreams(routes *StreamRoutes) {
 // isPublicStreamAdministration reports whether a family's routes are open to external callers by
 // EDGE_STREAMS_VISIBILITY. They then have the same CORS policy as public data.
 func (a *API) isPublicStreamAdministration(family route.Family) bool {
-	return (family == route.Streams || family == route.Stream) && a.streams != nil && a.streams.IsAdministrationPublic
+	return (family == route.Streams || family == route.Stream) && a.PublicStreams
 }
 
 // identifyCaller describes the caller for the queue. It returns nil after refusing the request.
@@ -68,18 +72,13 @@ func (s *StreamRoutes) identifyCaller(w http.ResponseWriter, info *RequestInfo) 
 		refuseFunctionTableNotSynced(w)
 		return nil
 	}
-	namespace, inNamespace, ok := a.Functions.StreamNamespaceOf(info.Caller.Addr)
+	caller, ok := info.Caller.StreamCaller()
 	if !ok {
 		streams.WriteProblem(w, streams.Unavailable(
 			"the caller's namespace is not known yet. Retry the request, and check that the scalers are upgraded."))
 		return nil
 	}
-	return &wire.StreamCaller{
-		Operator: info.Caller.IsOperator && (info.OnInternalListener || a.OperatorRoutesOnPublic),
-		Internal: info.Caller.IsInternal, InNamespace: inNamespace, Namespace: namespace,
-		Trusted:              !info.Caller.FromWebPage && a.Functions.Trusts(info.Caller.Addr),
-		PublicAdministration: s.IsAdministrationPublic, CreatesPublic: a.dataIsPublic,
-	}
+	return caller
 }
 
 // streamOperations maps a method and the path after a stream's name, with {} for a message ID or a function's name, to
@@ -112,14 +111,12 @@ func parseStreamPath(subpath string) (pattern, item string) {
 // serveAdministration serves the routes under /data/streams.
 func (s *StreamRoutes) serveAdministration(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	pattern, item := parseStreamPath(info.Subpath)
-	if r.Method == http.MethodPost && pattern == "" {
-		info.Family = route.PublishStream // for its rule on API keys
-		if s.api.checkAPIKey(w, info, nil) {
-			s.servePublish(w, r, info)
-		}
+	if info.Action(r.Method) == access.Publish {
+		info.Family = route.PublishStream // for the metrics
+		s.servePublish(w, r, info)
 		return
 	}
-	caller := s.authorizeAdministration(w, r, info)
+	caller := s.identifyCaller(w, info)
 	if caller == nil {
 		return
 	}
@@ -165,28 +162,15 @@ func (s *StreamRoutes) serveAdministration(w http.ResponseWriter, r *http.Reques
 	}
 }
 
-// authorizeAdministration returns the caller if it may read at least some streams, and otherwise refuses the request.
-func (s *StreamRoutes) authorizeAdministration(
-	w http.ResponseWriter, r *http.Request, info *RequestInfo,
-) *wire.StreamCaller {
+// precheckAdministration refuses pages of other origins, and callers that cannot be identified yet.
+func (s *StreamRoutes) precheckAdministration(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	if info.Action(r.Method) == access.Publish {
+		return true
+	}
 	if s.IsAdministrationPublic && !s.api.checkDataOrigin(w, r, info) {
-		return nil
+		return false
 	}
-	if !s.IsAdministrationPublic && !info.Caller.IsOperator && !s.api.isInternalToFunctionOrAny(info, nil) {
-		s.api.awaitJobRunAddress(r, info)
-	}
-	caller := s.identifyCaller(w, info)
-	switch {
-	case caller == nil:
-	case !streams.MayRead(caller, streams.Scope{}):
-		streams.WriteProblem(w, streams.NotFound())
-	case s.api.CallerKeys != nil && info.KeyHolder == "" &&
-		!caller.GetOperator() && !caller.GetInternal() && !caller.GetTrusted():
-		refuseAPIKey(w, false)
-	default:
-		return caller
-	}
-	return nil
+	return s.identifyCaller(w, info) != nil
 }
 
 // refuseManualDelivery responds with 501 to a caller that may see the stream, and with 404 to any other.
@@ -210,7 +194,7 @@ func (s *StreamRoutes) refuseManualDelivery(
 // internal callers may do so for a message of a private stream, even if the function is public.
 func (a AsyncRoutes) checkStreamCallback(w http.ResponseWriter, r *http.Request, info *RequestInfo, id callid.ID) bool {
 	s := a.api.streams
-	if s == nil || !id.IsStreamDelivery() || info.isInternalTo(info.Function) {
+	if s == nil || !id.IsStreamDelivery() || info.Caller.MayFor(access.ReportAnyMessage, info.Function) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)

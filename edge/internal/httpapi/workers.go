@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -26,8 +27,15 @@ type WorkerRoutes struct {
 
 // HandleWorkers registers /ws, and returns the handler for the workers' own listener.
 func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
+	a.OpenWorkers = routes.AllowAnyone
+	a.SetPrecheck(route.Worker, a.authenticateWorker)
 	serveConnect := func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-		a.serveWorkerConnect(routes, w, r, info)
+		identity, ok := a.workerIdentity(info)
+		if !ok {
+			RefuseAccess(w, access.RegisterWorker, access.DenyNoKey)
+			return
+		}
+		routes.Accept(w, r, identity)
 	}
 	if routes.OnPublicListener {
 		a.Handle(route.Worker, serveConnect)
@@ -41,7 +49,9 @@ func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
 			switch {
 			case w == nil:
 			case info.Family == route.Worker:
-				serveConnect(w, r, info)
+				if a.authorizeRoute(w, r, info) {
+					serveConnect(w, r, info)
+				}
 			case info.Family == route.NotBuilt:
 				serveNotImplemented(w, r, info)
 			default:
@@ -51,53 +61,54 @@ func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
 	})
 }
 
-// serveWorkerConnect authenticates a worker and passes its connection to routes.Accept. The check matters
-// because a worker receives the calls of the name that it registers, including the callers' credentials.
-func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+// authenticateWorker completes the principal of a worker. Who that is matters, because a worker receives the calls of
+// the name that it registers, including the callers' credentials.
+func (a *API) authenticateWorker(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	if !worker.IsUpgradeRequest(r) {
 		writeBadRequest(w, "Expected a WebSocket request.")
-		return
+		return false
 	}
 	// WebSocket clients often cannot set headers, so the key may be in the URL.
 	_, password, _ := r.BasicAuth()
-	info.KeyHolder = cmp.Or(info.KeyHolder, a.CallerKeys.HolderOf(password),
+	info.Caller.KeyHolder = cmp.Or(info.Caller.KeyHolder, a.CallerKeys.HolderOf(password),
 		a.CallerKeys.HolderOf(r.URL.Query().Get("key")))
-	if info.KeyHolder == "" {
-		a.awaitJobRunAddress(r, info)
+	if info.Caller.KeyHolder == "" {
+		a.AwaitAddress(r, info)
 	}
-	caller := info.Caller
-	var trustedNamespaces []string
-	if !caller.FromWebPage {
-		trustedNamespaces = a.Functions.NamespacesTrusting(caller.Addr)
+	if !a.FunctionTableSynced() && !info.Caller.May(access.RegisterWorker) {
+		refuseFunctionTableNotSynced(w)
+		return false
 	}
-	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.callerKeysVersion
+	return true
+}
+
+// workerIdentity describes an authorized worker to the hub. ok is false if its address has just lost its permissions.
+func (a *API) workerIdentity(info *RequestInfo) (identity worker.Identity, ok bool) {
+	caller := info.Caller // a copy, because the connection outlives the request
+	if namespace, isReplica := caller.WorkerNamespace(); isReplica {
+		return worker.Identity{Namespace: namespace}, true
+	}
+	identity.QuotaCaller = info.QuotaKey()
 	switch {
-	case len(trustedNamespaces) > 0:
-		identity = worker.Identity{Namespace: trustedNamespaces[0]}
-	// An internal caller needs no key, and keeps the default identity.
-	case caller.IsInternal:
-	case info.KeyHolder != "":
-		identity.KeyOwner, identity.AllowExternal = info.KeyHolder, routes.AllowAnyone
+	case caller.May(access.ChooseWorkerName):
+	case caller.KeyHolder != "":
+		keysVersion := info.callerKeysVersion
+		identity.KeyOwner = caller.KeyHolder
+		identity.AllowExternal = a.OpenWorkers
 		identity.PermissionsChanged = func() bool { return a.CallerKeys.Version() != keysVersion }
-	case routes.AllowAnyone:
+	case a.OpenWorkers:
 		identity.AllowExternal = true
 		// A trusted replica may connect before the function table has its address, and is then taken for
 		// external. Once its address is known, this identity is outdated, so that the worker is authenticated
 		// again.
-		identity.PermissionsChanged = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
-	case !a.FunctionTableSynced():
-		refuseFunctionTableNotSynced(w)
-		return
+		identity.PermissionsChanged = func() bool {
+			_, isReplica := caller.WorkerNamespace()
+			return isReplica
+		}
 	default:
-		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
-		problem.Write(w, problem.Problem{
-			Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "API key required",
-			Detail: "An external worker must send an API key from EDGE_API_KEYS_FILE, as ws://name:key@host/ws or as ?key=. " +
-				"EDGE_WORKERS lists the function names that each key may register.",
-		})
-		return
+		return identity, false
 	}
-	routes.Accept(w, r, identity)
+	return identity, true
 }
 
 // workerBodyLimit returns the body limit for r, given that the whole request must fit into a WebSocket
@@ -136,7 +147,7 @@ func (e EventRoutes) checkEventFitsWorkers(
 	if bodyBytes < protocol.DefaultMaxMessageSize/4 || e.MaxWorkerMessageBytes == nil {
 		return true
 	}
-	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, info.Caller)
+	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, &info.Caller)
 	if limit := workerBodyLimit(maxMessageBytes, r); maxMessageBytes > 0 && bodyBytes > limit.Bytes {
 		problem.Write(w, limit.TooLargeProblem())
 		return false

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/access/addresswait"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -59,10 +60,10 @@ type Manager struct {
 	ownAddresses  atomic.Pointer[ownAddresses]
 	status        status
 
-	tcpConns         sync.WaitGroup
-	tcpCtx           context.Context // ends when the drain times out
-	abortTCP         context.CancelFunc
-	admissionWaiters atomic.Int32
+	tcpConns      sync.WaitGroup
+	tcpCtx        context.Context // ends when the drain times out
+	abortTCP      context.CancelFunc
+	addressWaiter addresswait.Waiter
 
 	mu     sync.Mutex                   // guards owners
 	owners map[string]*replica.Function // the functions that have ports, by name
@@ -81,6 +82,7 @@ func New(o Options) *Manager {
 		Options: o, grantsChanged: notify.NewSignal(), listeners: map[int]*listener{},
 		owners: map[string]*replica.Function{},
 	}
+	m.addressWaiter.AwaitsReplicas = true
 	m.tcpCtx, m.abortTCP = context.WithCancel(context.Background())
 	return m
 }

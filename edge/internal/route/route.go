@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 )
 
 // Family identifies a group of routes that share a handler.
@@ -107,14 +109,10 @@ type pattern struct {
 	tail            bool
 	noTrailingSlash bool // the path must be exactly "/" + literal
 	methods         []string
-	anyOtherMethod  bool // also allow unlisted methods, except CONNECT and TRACE
-	operator        bool // operators only
-	servedByQueue   bool // forwarded to the queue's leader
-	callsFunction   bool // Route.Name is a function, which declares each of its paths public or private
-	noCORS          bool // never send CORS headers
-	requiresKey     bool // external callers need an API key, if keys are configured
-	accessesData    bool // EDGE_DATA_VISIBILITY controls access
-	accessesStreams bool // EDGE_STREAMS_VISIBILITY and the stream's visibility control access
+	anyOtherMethod  bool          // also allow unlisted methods, except CONNECT and TRACE
+	action          access.Action // without one, every request is denied
+	servedByQueue   bool          // forwarded to the queue's leader
+	noCORS          bool          // never send CORS headers
 }
 
 var (
@@ -126,102 +124,113 @@ var (
 // patterns are tried in order, and the first match wins.
 var patterns = []pattern{
 	{family: Function, metricsLabel: "/function/{functionName}/{**functionPath}", literal: "function", params: 1,
-		tail: true, methods: commonMethods, anyOtherMethod: true, callsFunction: true},
+		tail: true, methods: commonMethods, anyOtherMethod: true, action: access.Call},
 	{family: AsyncFunction, metricsLabel: "/async-function/{functionName}/{**functionPath}",
 		literal: "async-function", params: 1, tail: true, methods: commonMethods, anyOtherMethod: true,
-		callsFunction: true},
+		action: access.Call},
 	{family: AsyncCallback, metricsLabel: "/async-function-callback/{functionName}/{elementId}/{status}",
-		literal: "async-function-callback", params: 3, methods: []string{"POST"}, callsFunction: true},
+		literal: "async-function-callback", params: 3, methods: []string{"POST"}, action: access.Call},
 	{family: PublishEvent, metricsLabel: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event",
-		params: 1, tail: true, methods: commonMethods, anyOtherMethod: true, requiresKey: true},
+		params: 1, tail: true, methods: commonMethods, anyOtherMethod: true, action: access.Publish},
 	{family: WakeFunction, metricsLabel: "/wake-function/{functionName}", literal: "wake-function", params: 1,
-		methods: []string{"GET", "POST"}, requiresKey: true},
+		methods: []string{"GET", "POST"}, action: access.Wake},
 	{family: WakeFunctions, metricsLabel: "/wake-functions", literal: "wake-functions",
-		methods: []string{"GET", "POST"}, requiresKey: true},
+		methods: []string{"GET", "POST"}, action: access.Wake},
 	{family: StatusFunction, metricsLabel: "/status-function/{functionName}", literal: "status-function",
-		params: 1, methods: getOrHead},
-	{family: StatusFunctions, metricsLabel: "/status-functions", literal: "status-functions", methods: getOrHead},
-	{family: StatusStream, metricsLabel: "/status-functions-stream", literal: "status-functions-stream", methods: getOnly},
+		params: 1, methods: getOrHead, action: access.ReadStatus},
+	{family: StatusFunctions, metricsLabel: "/status-functions", literal: "status-functions", methods: getOrHead,
+		action: access.ReadStatus},
+	{family: StatusStream, metricsLabel: "/status-functions-stream", literal: "status-functions-stream", methods: getOnly,
+		action: access.ReadStatus},
 	{family: AsyncResult, metricsLabel: "/async-calls/{elementId}/result", literal: "async-calls", params: 1,
-		suffix: "result", methods: getOnly},
+		suffix: "result", methods: getOnly, action: access.FindCall},
 	{family: AsyncDetails, metricsLabel: "/async-calls/{elementId}/details", literal: "async-calls", params: 1,
-		suffix: "details", methods: getOnly, operator: true},
+		suffix: "details", methods: getOnly, action: access.Operate},
 	{family: AsyncCall, metricsLabel: "/async-calls/{elementId}", literal: "async-calls", params: 1,
-		methods: []string{"GET", "DELETE"}},
+		methods: []string{"GET", "DELETE"}, action: access.FindCall},
 	{family: AsyncCalls, metricsLabel: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},
-		operator: true, servedByQueue: true},
+		action: access.Operate, servedByQueue: true},
 	{family: ExplainJob, metricsLabel: "/explain/job/{functionName}", literal: "explain", params: 2,
-		methods: getOnly, operator: true},
+		methods: getOnly, action: access.Operate},
 	{family: Explain, metricsLabel: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead,
-		operator: true},
-	{family: Logs, metricsLabel: "/logs/{functionName}", literal: "logs", params: 1, methods: getOnly, operator: true},
+		action: access.Operate},
+	{family: Logs, metricsLabel: "/logs/{functionName}", literal: "logs", params: 1, methods: getOnly,
+		action: access.Operate},
 	{family: Scale, metricsLabel: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"},
-		operator: true},
+		action: access.Operate},
 	{family: Restart, metricsLabel: "/restart/{functionName}", literal: "restart", params: 1,
-		methods: []string{"POST"}, operator: true},
+		methods: []string{"POST"}, action: access.Operate},
 	{family: Pause, metricsLabel: "/pause/{functionName}", literal: "pause", params: 1,
-		methods: []string{"PUT", "DELETE"}, operator: true},
+		methods: []string{"PUT", "DELETE"}, action: access.Operate},
 	{family: KeepAwake, metricsLabel: "/keep-awake", literal: "keep-awake",
-		methods: []string{"GET", "PUT", "DELETE"}, operator: true},
-	{family: Cluster, metricsLabel: "/cluster", literal: "cluster", methods: getOrHead, operator: true},
+		methods: []string{"GET", "PUT", "DELETE"}, action: access.Operate},
+	{family: Cluster, metricsLabel: "/cluster", literal: "cluster", methods: getOrHead, action: access.Operate},
 	{family: DeadLetters, metricsLabel: "/dead-letters/{functionName}/{**path}", literal: "dead-letters",
 		params: 1, tail: true,
-		methods: []string{"GET", "POST", "DELETE"}, operator: true, servedByQueue: true},
+		methods: []string{"GET", "POST", "DELETE"}, action: access.Operate, servedByQueue: true},
 	{family: Activity, metricsLabel: "/activity/{functionName}", literal: "activity", params: 1, methods: getOnly,
-		operator: true},
+		action: access.Operate},
 	ofQueue(AllDeadLetters, "dead-letters", 0),
 	ofQueue(WorkerNames, "workers", 0),
 	{family: WorkerName, metricsLabel: "/workers/{functionName}", literal: "workers", params: 1,
-		methods:  []string{"DELETE"},
-		operator: true, servedByQueue: true},
+		methods: []string{"DELETE"},
+		action:  access.Operate, servedByQueue: true},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{family: Debug, metricsLabel: "/debug/{**path}", literal: "debug", tail: true,
-		methods: []string{"GET", "POST"}, operator: true},
-	{family: DashboardStream, metricsLabel: "/live", literal: "live", methods: getOnly, operator: true},
+		methods: []string{"GET", "POST"}, action: access.Operate},
+	{family: DashboardStream, metricsLabel: "/live", literal: "live", methods: getOnly, action: access.Operate},
 	{family: DashboardFile, metricsLabel: "/front/{**path}", literal: "front", tail: true, methods: getOrHead,
-		noCORS: true},
-	{family: Worker, metricsLabel: "/ws", literal: "ws", methods: getOnly, noCORS: true},
-	{family: Health, literal: "health", noTrailingSlash: true, methods: commonMethods},
-	{family: Ready, literal: "ready", noTrailingSlash: true, methods: commonMethods},
-	{family: Metrics, literal: "metrics", methods: getOrHead},
+		noCORS: true, action: access.LoadDashboard},
+	{family: Worker, metricsLabel: "/ws", literal: "ws", methods: getOnly, noCORS: true, action: access.RegisterWorker},
+	{family: Health, literal: "health", noTrailingSlash: true, methods: commonMethods, action: access.ReadStatus},
+	{family: Ready, literal: "ready", noTrailingSlash: true, methods: commonMethods, action: access.ReadStatus},
+	{family: Metrics, literal: "metrics", methods: getOrHead, action: access.ReadStatus},
 	{family: JobLogs, metricsLabel: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2,
-		suffix: "logs", methods: getOnly, operator: true},
+		suffix: "logs", methods: getOnly, action: access.Operate},
 	{family: JobRun, metricsLabel: "/job/{functionName}/{elementId}", literal: "job", params: 2,
-		methods: []string{"GET", "DELETE"}, requiresKey: true, noCORS: true},
+		methods: []string{"GET", "DELETE"}, noCORS: true, action: access.ManageRuns},
 	{family: Job, metricsLabel: "/job/{functionName}", literal: "job", params: 1,
-		methods: []string{"GET", "POST"}, requiresKey: true, noCORS: true},
+		methods: []string{"GET", "POST"}, noCORS: true, action: access.ManageRuns},
 	{family: JobSchedule, metricsLabel: "/job-schedules/{functionName}/{id}", literal: "job-schedules",
-		params: 2, methods: []string{"DELETE"}, requiresKey: true, noCORS: true},
+		params: 2, methods: []string{"DELETE"}, noCORS: true, action: access.StartRuns},
 	{family: JobSchedules, metricsLabel: "/job-schedules/{functionName}", literal: "job-schedules", params: 1,
-		methods: []string{"GET", "POST"}, requiresKey: true, noCORS: true},
-	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "jobs", suffix: "status", methods: getOnly, noCORS: true},
-	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "status-jobs", methods: getOnly, noCORS: true},
+		methods: []string{"GET", "POST"}, noCORS: true, action: access.ManageRuns},
+	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "jobs", suffix: "status", methods: getOnly, noCORS: true,
+		action: access.ListJobs},
+	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "status-jobs", methods: getOnly, noCORS: true,
+		action: access.ListJobs},
 	ofQueue(DataUsage, "data", 0),
 	ofData(Sets, "sets", 0, "GET", "POST"), ofData(Set, "sets", 1, "GET", "POST", "DELETE"),
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
 	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
 	{family: PublishStream, metricsLabel: "/publish-stream/{stream}/{**functionPath}", literal: "publish-stream",
-		params: 1, tail: true, methods: []string{"POST"}, requiresKey: true},
+		params: 1, tail: true, methods: []string{"POST"}, action: access.Publish},
 	{family: Streams, metricsLabel: "/data/streams", literal: "data", second: "streams", methods: getOrHead,
-		accessesStreams: true},
+		action: access.UseStreams},
 	{family: Stream, metricsLabel: "/data/streams/{stream}/{**path}", literal: "data", second: "streams", params: 1,
-		tail: true, methods: []string{"GET", "HEAD", "POST", "DELETE"}, accessesStreams: true},
-	{family: NotBuilt, literal: "data", second: "dead-letters", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-data-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-scaling-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-log-sources", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-logs-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
-	{family: Home, metricsLabel: "/", literal: "", noTrailingSlash: true, methods: getOrHead},
+		tail: true, methods: []string{"GET", "HEAD", "POST", "DELETE"}, action: access.UseStreams},
+	{family: NotBuilt, literal: "data", second: "dead-letters", methods: commonMethods, anyOtherMethod: true, tail: true,
+		action: access.ReadStatus},
+	{family: NotBuilt, literal: "status-data-stream", methods: commonMethods, anyOtherMethod: true, tail: true,
+		action: access.ReadStatus},
+	{family: NotBuilt, literal: "status-scaling-stream", methods: commonMethods, anyOtherMethod: true, tail: true,
+		action: access.ReadStatus},
+	{family: NotBuilt, literal: "status-log-sources", methods: commonMethods, anyOtherMethod: true, tail: true,
+		action: access.ReadStatus},
+	{family: NotBuilt, literal: "status-logs-stream", methods: commonMethods, anyOtherMethod: true, tail: true,
+		action: access.ReadStatus},
+	{family: Home, metricsLabel: "/", literal: "", noTrailingSlash: true, methods: getOrHead,
+		action: access.ReadStatus},
 }
 
 // ofQueue returns the pattern of a read-only operator route that the queue serves. With params 0 the route
 // reports on all functions, and with params 1 on the function that the parameter names.
 func ofQueue(family Family, literal string, params int) pattern {
 	return pattern{
-		family: family, metricsLabel: "/" + literal, literal: literal, params: params, methods: getOnly, operator: true,
-		servedByQueue: true,
+		family: family, metricsLabel: "/" + literal, literal: literal, params: params, methods: getOnly,
+		action: access.Operate, servedByQueue: true,
 	}
 }
 
@@ -230,7 +239,7 @@ func ofQueue(family Family, literal string, params int) pattern {
 func ofData(family Family, table string, params int, methods ...string) pattern {
 	return pattern{
 		family: family, metricsLabel: "/data/" + table + [...]string{"", "/{id}", "/{id}/{operation}"}[params],
-		literal: "data", second: table, params: params, methods: methods, accessesData: true,
+		literal: "data", second: table, params: params, methods: methods, action: access.UseData,
 	}
 }
 
@@ -268,18 +277,28 @@ func (f Family) AllowsMethod(method string) bool {
 func (f Family) Methods() []string { return patternByFamily[f].methods }
 
 // IsOperatorOnly reports whether only operators may use the family.
-func (f Family) IsOperatorOnly() bool { return patternByFamily[f].operator }
+func (f Family) IsOperatorOnly() bool { return patternByFamily[f].action == access.Operate }
 
 // ForbidsCrossOrigin reports whether the family's responses must never have CORS headers.
 func (f Family) ForbidsCrossOrigin() bool {
-	return patternByFamily[f].operator || patternByFamily[f].noCORS
+	return f.IsOperatorOnly() || patternByFamily[f].noCORS
 }
 
 // IsStream reports whether the family's routes publish to streams or administer them.
 func (f Family) IsStream() bool { return f == PublishStream || f == Streams || f == Stream }
 
-// RequiresKey reports whether external callers need an API key, if the edge has keys.
-func (f Family) RequiresKey() bool { return patternByFamily[f].requiresKey }
+// Action returns what a request with the given method asks to do.
+func (r *Route) Action(method string) access.Action {
+	action := patternByFamily[r.Family].action
+	switch {
+	case method != "POST":
+	case action == access.ManageRuns:
+		return access.StartRuns
+	case r.Family == Stream && (r.Subpath == "/" || r.Subpath == "//"):
+		return access.Publish
+	}
+	return action
+}
 
 // PathTemplate returns the family's path template for metrics, such as /function/{functionName}/{**functionPath}.
 // It is empty for monitoring and unimplemented routes.
@@ -287,7 +306,7 @@ func (f Family) PathTemplate() string { return patternByFamily[f].metricsLabel }
 
 // CallsFunction reports whether the family's routes call the function in Route.Name. Access then depends on
 // whether that function declares the requested path public or private.
-func (f Family) CallsFunction() bool { return patternByFamily[f].callsFunction }
+func (f Family) CallsFunction() bool { return patternByFamily[f].action == access.Call }
 
 // NamesFunction reports whether a non-empty Route.Name in this family is the name of a function, and the
 // request concerns only that function.

@@ -1,6 +1,10 @@
 package route
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+)
 
 // Surface describes the edge's public HTTP API: one line for each implemented route and method, with who may
 // call it, and one for each endpoint label in the metrics. Package surface compares this list between
@@ -43,17 +47,18 @@ func (p *pattern) pathWithPlaceholders() string {
 }
 
 func (p *pattern) describeAllowedCallers() string {
-	switch {
-	case p.operator:
+	switch p.action {
+	case access.Operate:
 		return "operators"
-	case p.requiresKey:
+	case access.Publish, access.Wake, access.ManageRuns, access.StartRuns:
 		return "callers with a key, where keys are asked for"
-	case p.accessesData:
+	case access.UseData:
 		return "callers who may use data"
-	case p.accessesStreams:
+	case access.UseStreams:
 		return "callers who may use streams"
-	case p.callsFunction:
+	case access.Call:
 		return "callers of the function"
+	default:
+		return "everybody"
 	}
-	return "everybody"
 }

@@ -1,0 +1,48 @@
+// Package addresswait holds callers that may be a replica or job run whose address the edge does not know yet.
+//
+// Such an address may reach the function table a second after its process has started, or several seconds on a busy
+// Kubernetes node. Waiting grants nothing: access is decided afterwards, by what the table says then.
+package addresswait
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	waitTimeout  = 5 * time.Second
+	pollInterval = 25 * time.Millisecond
+	maxWaiters   = 100
+)
+
+// A Waiter holds a limited number of callers. The zero value is ready to use.
+type Waiter struct {
+	// AwaitsReplicas makes the waiter expect the addresses of functions' replicas, and not only those of job runs.
+	AwaitsReplicas bool
+	waiters        atomic.Int32
+}
+
+// Wait blocks until the caller's address is known, no address is expected any more, or the timeout expires. It reports
+// whether it has waited.
+func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *access.Principal) bool {
+	isExpected := functions.MayBeNewJobRun(caller.Addr) || (w.AwaitsReplicas && functions.MayBeStarting(caller.Addr))
+	if !caller.MayGainPermissions() || !isExpected {
+		return false
+	}
+	defer w.waiters.Add(-1)
+	if w.waiters.Add(1) > maxWaiters {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	functions.WaitForJobRunAddress(ctx, caller.Addr)
+	for w.AwaitsReplicas && functions.MayBeStarting(caller.Addr) && ctx.Err() == nil {
+		notify.Sleep(ctx, pollInterval)
+	}
+	return true
+}

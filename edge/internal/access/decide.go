@@ -1,0 +1,169 @@
+package access
+
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// A Decision is the result of Decide. The zero value denies.
+type Decision uint8
+
+// The decisions.
+const (
+	Deny          Decision = iota // respond as if the resource did not exist
+	DenyNoKey                     // an API key is required
+	DenyKeyHolder                 // the API key is valid, but not for this function
+	Allow
+)
+
+// May reports whether Decide allows an action that has no resource.
+func (p *Principal) May(action Action) bool { return Decide(p, action, Resource{}) == Allow }
+
+// MayFor reports whether Decide allows an action on a function.
+func (p *Principal) MayFor(action Action, f Function) bool {
+	return Decide(p, action, Resource{Function: f}) == Allow
+}
+
+// Decide is the edge's access policy. It reads nothing but its arguments, changes nothing, and never waits.
+func Decide(p *Principal, action Action, r Resource) Decision {
+	switch action {
+	case ReadStatus, FindCall, ListJobs:
+		return Allow
+	case LoadDashboard:
+		return allowIf(p.onInternalListener)
+	case Operate:
+		return allowIf(p.operates())
+	case Call:
+		return decideCall(p, r)
+	case Connect: // the function's visibility does not matter
+		return allowIf((!p.ViaTrustedProxy && p.isInternalTo(r.Function)) || anyPrefixContains(r.AllowFrom, p.Addr))
+	case ManageCall, ReadResult:
+		return decideStoredCall(p, r)
+	case ReportAnyMessage:
+		return allowIf(p.isInternalTo(r.Function))
+	case Wake, ManageRuns, Publish, StartRuns, DelayFreely:
+		return requireKeyIfExternal(p, r.Function)
+	case ReachSubscriber:
+		return decideSubscriber(p, r)
+	case UseStreams:
+		if p.operates() {
+			return Allow
+		}
+		return decideStore(p, p.settings.PublicStreams)
+	case UseData:
+		return decideData(p, r)
+	case RegisterWorker:
+		if p.isInternalToAny() || p.KeyHolder != "" || p.settings.OpenWorkers {
+			return Allow
+		}
+		return DenyNoKey
+	case ExceedQuota, ChooseNamespace, ChooseWorkerName:
+		return allowIf(p.isInternal)
+	default:
+		return allowIf(maySee(p, action, r.Function))
+	}
+}
+
+func allowIf(isAllowed bool) Decision {
+	if isAllowed {
+		return Allow
+	}
+	return Deny
+}
+
+func decideCall(p *Principal, r Resource) Decision {
+	if r.Function == nil {
+		return Deny
+	}
+	spec := r.Function.Spec()
+	isPublic := spec.PathVisibility(r.Path) == function.Public
+	needsKey := spec.RequireKey && !r.IsPreflight
+	switch {
+	case isPublic && !needsKey, p.isInternalTo(r.Function):
+		return Allow
+	case !isPublic:
+		return Deny
+	case p.KeyHolder == "":
+		return DenyNoKey
+	case len(spec.KeyHolders) > 0 && !slices.Contains(spec.KeyHolders, p.KeyHolder):
+		return DenyKeyHolder
+	}
+	return Allow
+}
+
+// decideStoredCall requires the same permission and key as making the call.
+func decideStoredCall(p *Principal, r Resource) Decision {
+	switch {
+	case p.isInternalTo(r.Function):
+		return Allow
+	case r.IsStreamDelivery: // it is not the call of any external caller, and its stream may be private
+		return Deny
+	}
+	return decideCall(p, r)
+}
+
+// requireKeyIfExternal admits everyone, but external callers only with a key if the edge has keys. If f is nil, it is
+// enough to be internal in any namespace.
+func requireKeyIfExternal(p *Principal, f Function) Decision {
+	if !p.lacksKey() || p.isInternalTo(f) || (f == nil && p.isTrustedReplica()) {
+		return Allow
+	}
+	return DenyNoKey
+}
+
+func decideSubscriber(p *Principal, r Resource) Decision {
+	if r.Function == nil || !r.Function.AcceptsEventsFrom(p.Addr) {
+		return Deny
+	}
+	subscription, isSubscribed := r.Function.Spec().Subscription(r.Event)
+	return allowIf(isSubscribed && (subscription.Visibility == function.Public || p.isInternalTo(r.Function)))
+}
+
+// decideStore decides on data and streams, which are for internal callers unless a setting makes them public.
+func decideStore(p *Principal, isPublic bool) Decision {
+	if isPublic {
+		return requireKeyIfExternal(p, nil)
+	}
+	return allowIf(p.isInternalToAny())
+}
+
+func decideData(p *Principal, r Resource) Decision {
+	decision := decideStore(p, p.settings.PublicData)
+	if decision != Allow || r.Namespace == "" || p.isInternal {
+		return decision
+	}
+	return allowIf(slices.Contains(p.trustingNamespaces(), r.Namespace))
+}
+
+func maySee(p *Principal, action Action, f Function) bool {
+	switch action {
+	case SeeVersion:
+		return p.onInternalListener || p.isInternal || p.isOperator
+	case SeeReplicaCount:
+		return (f != nil && f.Spec().DefaultVisibility == function.Public) || maySee(p, SeeSettings, f)
+	case SeeScaling:
+		return (maySee(p, SeeVersion, f) && maySee(p, SeeReplicaCount, f)) || p.isInternalTo(f)
+	case SeeSettings:
+		return p.isOperator || p.isInternalTo(f)
+	case SeeDependencies:
+		return p.isOperator || p.isInternal
+	case SeeFailures:
+		return p.isInternal
+	case SeeInternalPort:
+		return p.isOperator && p.Addr.IsLoopback()
+	case SeeRunOutput:
+		return p.isOperator
+	default:
+		return false
+	}
+}
+
+// IsExplicitlyPrivate reports whether a Private rule of the function covers any interpretation of a raw path. Such a
+// rule also binds the external publishers of a public subscription, which the default visibility does not.
+func IsExplicitlyPrivate(spec *function.Specification, path string) bool {
+	rules := function.Specification{
+		DefaultVisibility: function.Public, PathsStartWithVisibility: spec.PathsStartWithVisibility,
+	}
+	return rules.PathVisibility(path) != function.Public
+}

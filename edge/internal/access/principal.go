@@ -1,0 +1,92 @@
+package access
+
+import "net/netip"
+
+// Settings are the edge's settings that decisions depend on.
+type Settings struct {
+	HasKeys                bool // EDGE_API_KEYS_FILE is set
+	PublicData             bool // external callers may use /data
+	PublicStreams          bool // external callers may read and administer public streams
+	OpenWorkers            bool // anyone may connect as a worker
+	OperatorRoutesOnPublic bool // the public listener serves the operator routes too
+}
+
+// A Directory is a read-only view of the addresses of replicas and job runs. *replica.Set implements it.
+type Directory interface {
+	Trusts(netip.Addr) bool
+	NamespacesTrusting(netip.Addr) []string
+	DataNamespaceOf(netip.Addr) (namespace string, ok bool)
+	StreamNamespaceOf(netip.Addr) (namespace string, found, ok bool)
+}
+
+// Keys says which valid API keys a request had.
+type Keys struct {
+	Holder     string // the name of the caller key's holder
+	IsOperator bool
+}
+
+// A Principal is the sender of one request or TCP connection, with all that Decide needs to know about it. The zero
+// value is an anonymous external caller.
+type Principal struct {
+	Caller
+	// KeyHolder is the name under which the caller's API key is listed, or empty if no valid key was sent.
+	KeyHolder string
+
+	settings Settings
+	// directory is consulted only when a decision depends on it, so that a public call costs no look-up.
+	directory Directory
+}
+
+// NewPrincipal combines what a caller's address and its keys grant.
+func NewPrincipal(caller Caller, keys Keys, settings Settings, directory Directory) Principal {
+	if keys.IsOperator {
+		caller.isOperator = true
+		caller.isInternal = true
+	}
+	return Principal{Caller: caller, KeyHolder: keys.Holder, settings: settings, directory: directory}
+}
+
+// TCPPrincipal returns the client of a TCP port. A trusted proxy has no permissions there, because it cannot say for
+// whom it connects.
+func (r Rules) TCPPrincipal(peer netip.Addr, directory Directory) Principal {
+	caller := r.Identify(Request{PeerAddr: peer})
+	if caller.ViaTrustedProxy {
+		return Principal{Caller: Caller{Addr: caller.Addr, ViaTrustedProxy: true}}
+	}
+	return Principal{Caller: caller, directory: directory}
+}
+
+// MayGainPermissions reports whether the principal would have more permissions if its address turned out to be that
+// of a replica or job run that has just started.
+func (p *Principal) MayGainPermissions() bool {
+	return !p.isInternal && !p.fromWebPage && !p.ViaTrustedProxy
+}
+
+// isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.
+func (p *Principal) isTrustedReplica() bool {
+	return !p.fromWebPage && p.directory != nil && p.directory.Trusts(p.Addr)
+}
+
+// isInternalToAny reports whether the principal is internal in at least one namespace.
+func (p *Principal) isInternalToAny() bool { return p.isInternal || p.isTrustedReplica() }
+
+// isInternalTo reports whether the principal is internal to f. If f is nil, it must be internal in all namespaces.
+func (p *Principal) isInternalTo(f Function) bool {
+	return p.isInternal || (f != nil && !p.fromWebPage && f.Trusts(p.Addr))
+}
+
+// operates reports whether the principal is an operator on a listener that serves operators.
+func (p *Principal) operates() bool {
+	return p.isOperator && (p.onInternalListener || p.settings.OperatorRoutesOnPublic)
+}
+
+// lacksKey reports whether the edge has API keys, and the principal has sent none of them.
+func (p *Principal) lacksKey() bool { return p.settings.HasKeys && p.KeyHolder == "" }
+
+// trustingNamespaces returns the namespaces in which the principal is internal as a replica or job run.
+func (p *Principal) trustingNamespaces() []string {
+	if !p.isTrustedReplica() {
+		return nil
+	}
+	return p.directory.NamespacesTrusting(p.Addr)
+}

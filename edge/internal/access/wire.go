@@ -1,0 +1,74 @@
+package access
+
+import "github.com/slimfaas/slimfaas/shared/wire"
+
+// Only the queue knows the visibility and namespace of jobs and streams, and it keeps the data and the workers' names
+// of each namespace apart. This file has all the forms in which the edge describes a principal to it.
+
+// Kind selects the quota of the queue that a call counts against.
+func (p *Principal) Kind() wire.CallerKind {
+	if p.isInternalToAny() {
+		return wire.CallerKind_CALLER_KIND_INTERNAL
+	}
+	return p.externalKind()
+}
+
+func (p *Principal) externalKind() wire.CallerKind {
+	if p.KeyHolder != "" {
+		return wire.CallerKind_CALLER_KIND_KEY
+	}
+	return wire.CallerKind_CALLER_KIND_OUTSIDE
+}
+
+// JobCaller describes the principal of an action on jobs. neighbor restricts kind to the namespaces that trust a
+// replica or job run, and is nil if kind applies in all of them.
+func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wire.JobNeighbor) {
+	if p.isInternal {
+		return wire.CallerKind_CALLER_KIND_INTERNAL, nil
+	}
+	namespaces := p.trustingNamespaces()
+	if len(namespaces) == 0 {
+		return p.externalKind(), nil
+	}
+	return wire.CallerKind_CALLER_KIND_INTERNAL, &wire.JobNeighbor{
+		Namespaces: namespaces, Elsewhere: p.externalKind(), LockedOut: p.lacksKey() && action != ListJobs,
+	}
+}
+
+// StreamCaller describes the principal of an action on streams. ok is false if its namespace is not known.
+func (p *Principal) StreamCaller() (caller *wire.StreamCaller, ok bool) {
+	caller = &wire.StreamCaller{
+		Operator: p.operates(), Internal: p.isInternal, Trusted: p.isTrustedReplica(),
+		PublicAdministration: p.settings.PublicStreams, CreatesPublic: p.settings.PublicData,
+	}
+	if p.directory == nil {
+		return caller, true
+	}
+	caller.Namespace, caller.InNamespace, ok = p.directory.StreamNamespaceOf(p.Addr)
+	return caller, ok
+}
+
+// PublisherOf returns what a stored message records about the caller that has published it.
+func PublisherOf(caller *wire.StreamCaller) *wire.Publisher {
+	return &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
+}
+
+// DataNamespace returns the namespace of the principal's data, which is empty for SlimFaas's own. ok is false if it is
+// not known.
+func (p *Principal) DataNamespace() (namespace string, ok bool) {
+	if p.settings.PublicData || p.fromWebPage || p.directory == nil {
+		return "", true
+	}
+	namespace, ok = p.directory.DataNamespaceOf(p.Addr)
+	// An address that has lost its owner since the decision must not fall back to SlimFaas's own namespace.
+	return namespace, ok && p.isInternalToAny()
+}
+
+// WorkerNamespace returns the namespace in which a trusted replica or a job run registers as a worker. isReplica is
+// false for any other principal.
+func (p *Principal) WorkerNamespace() (namespace string, isReplica bool) {
+	if namespaces := p.trustingNamespaces(); len(namespaces) > 0 {
+		return namespaces[0], true
+	}
+	return "", false
+}
