@@ -27,13 +27,16 @@ func (p *Principal) MayFor(action Action, f Function) bool {
 
 // Decide is the edge's access policy. It reads nothing but its arguments, changes nothing, and never waits.
 func Decide(p *Principal, action Action, r Resource) Decision {
+	if p.supervises(action) {
+		return Allow
+	}
 	switch action {
 	case ReadStatus, FindCall, ListJobs:
 		return Allow
 	case LoadDashboard:
 		return allowIf(p.onInternalListener)
 	case Operate:
-		return allowIf(p.operates())
+		return Deny
 	case Call:
 		return decideCall(p, r)
 	case Connect: // the function's visibility does not matter
@@ -47,9 +50,6 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 	case ReachSubscriber:
 		return decideSubscriber(p, r)
 	case UseStreams:
-		if p.operates() {
-			return Allow
-		}
 		return decideStore(p, p.settings.PublicStreams)
 	case UseData:
 		return decideData(p, r)
@@ -62,6 +62,17 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return allowIf(p.isInternal)
 	default:
 		return allowIf(maySee(p, action, r.Function))
+	}
+}
+
+// supervises reports whether the principal may perform an action on every resource because it is an operator. None of
+// these actions calls a function or starts a job run. A stored response is left out, because it may set cookies.
+func (p *Principal) supervises(action Action) bool {
+	switch action {
+	case Operate, Wake, ManageCall, ListJobs, ManageRuns, UseStreams:
+		return p.operates()
+	default:
+		return false
 	}
 }
 

@@ -23,7 +23,7 @@ func (p *Principal) externalKind() wire.CallerKind {
 // JobCaller describes the principal of an action on jobs. neighbor restricts kind to the namespaces that trust a
 // replica or job run, and is nil if kind applies in all of them.
 func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wire.JobNeighbor) {
-	if p.isInternal {
+	if p.isInternal || p.supervises(action) { // the queue shows private jobs only to internal callers
 		return wire.CallerKind_CALLER_KIND_INTERNAL, nil
 	}
 	namespaces := p.trustingNamespaces()
