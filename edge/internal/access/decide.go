@@ -11,9 +11,10 @@ type Decision uint8
 
 // The decisions.
 const (
-	Deny          Decision = iota // respond as if the resource did not exist
-	DenyNoKey                     // an API key is required
-	DenyKeyHolder                 // the API key is valid, but not for this function
+	Deny            Decision = iota // respond as if the resource did not exist
+	DenyNoKey                       // an API key is required
+	DenyKeyHolder                   // the API key is valid, but not for this function
+	DenyPrivatePath                 // the subscription is public, but a rule makes the path private
 	Allow
 )
 
@@ -128,7 +129,17 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 		return Deny
 	}
 	subscription, isSubscribed := r.Function.Spec().Subscription(r.Event)
-	return allowIf(isSubscribed && (subscription.Visibility == function.Public || p.isInternalTo(r.Function)))
+	switch {
+	case !isSubscribed:
+		return Deny
+	case p.isInternalTo(r.Function):
+		return Allow
+	case subscription.Visibility != function.Public:
+		return Deny
+	case IsExplicitlyPrivate(r.Function.Spec(), r.Path):
+		return DenyPrivatePath
+	}
+	return Allow
 }
 
 // decideStore decides on data and streams, which are for internal callers unless a setting makes them public.

@@ -53,6 +53,12 @@ func PublisherOf(caller *wire.StreamCaller) *wire.Publisher {
 	return &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
 }
 
+// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's events stay in
+// its namespace, so one value holds for all subscribers.
+func (p *Principal) EventPublisher() *wire.Publisher {
+	return &wire.Publisher{External: !p.isInternalToAny()}
+}
+
 // DataNamespace returns the namespace of the principal's data, which is empty for SlimFaas's own. ok is false if it is
 // not known.
 func (p *Principal) DataNamespace() (namespace string, ok bool) {

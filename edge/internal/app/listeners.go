@@ -52,6 +52,7 @@ func (a *App) buildServers() {
 		ShedRequests:         func() uint64 { return a.loadShedder.RejectedCount() },
 		Requests:             requestCounts,
 		EventCounts:          a.eventPublisher.EventCounts,
+		SkippedSubscribers:   a.eventPublisher.SkippedCount,
 		DelegatedEventCounts: a.eventPublisher.DelegationCounts,
 	})
 	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),

@@ -52,6 +52,7 @@ type Publisher struct {
 	transport        message.Transport
 	runningEvents    sync.WaitGroup
 	delegationCounts struct{ completed, declined, timedOut atomic.Uint64 }
+	skippedCount     atomic.Uint64
 	eventCounts      struct{ delivered, failed, noRecipients atomic.Uint64 }
 
 	mu sync.Mutex // guards the fields below
@@ -97,7 +98,9 @@ func (p *Publisher) Publish(
 	ctx context.Context, event string, caller *access.Principal, forwardCredentials bool, request *wire.StoredRequest,
 	onDone func(),
 ) (report <-chan []*wire.EventResult, permitted bool, err error) {
-	subscribers := p.permittedSubscribers(event, caller)
+	request.Publisher = caller.EventPublisher()
+	subscribers, skipped := p.permittedSubscribers(event, request.GetPath(), caller)
+	p.recordSkipped(event, skipped)
 	if len(subscribers) == 0 {
 		onDone()
 		return nil, false, nil
@@ -155,13 +158,6 @@ func (p *Publisher) Close() {
 	})
 	p.runningEvents.Wait()
 	drainTimer.Stop()
-}
-
-// permittedSubscribers returns the subscribers of the event that the caller may reach, sorted by name.
-func (p *Publisher) permittedSubscribers(event string, caller *access.Principal) []*replica.Function {
-	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
-		return access.Decide(caller, access.ReachSubscriber, access.Resource{Function: f, Event: event}) != access.Allow
-	})
 }
 
 // credentialsFilter returns a function that reports whether a subscriber gets the publisher's Authorization

@@ -185,7 +185,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			}
 			delete(pending, key)
 			// The helper made no attempt, for example because it does not know the replica.
-			if r.GetTries() == 0 {
+			if r.GetTries() == 0 && r.GetError() != privatePathReason {
 				undelivered = append(undelivered, d)
 				continue
 			}

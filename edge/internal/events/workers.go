@@ -14,8 +14,9 @@ import (
 
 // MaxWorkerMessageBytes returns the largest message size that all workers (replicas connected by WebSocket)
 // receiving this event accept. It returns 0 if no worker receives it.
-func (p *Publisher) MaxWorkerMessageBytes(event string, caller *access.Principal) (maxBytes int64) {
-	for _, f := range p.permittedSubscribers(event, caller) {
+func (p *Publisher) MaxWorkerMessageBytes(event, path string, caller *access.Principal) (maxBytes int64) {
+	subscribers, _ := p.permittedSubscribers(event, path, caller)
+	for _, f := range subscribers {
 		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (maxBytes == 0 || workerLimit < maxBytes) &&
 			len(f.EventTargets()) > 0 {
 			maxBytes = workerLimit

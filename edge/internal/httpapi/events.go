@@ -28,7 +28,7 @@ type EventRoutes struct {
 	) (resultsCh <-chan []*wire.EventResult, permitted bool, err error)
 	// MaxWorkerMessageBytes returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
 	// no worker subscribes.
-	MaxWorkerMessageBytes func(event string, publisher *access.Principal) int64
+	MaxWorkerMessageBytes func(event, path string, publisher *access.Principal) int64
 	// Budget limits the number and memory of the events that are being delivered at one time.
 	Budget *message.Budget
 	// MaxBodyBytes is the largest request body that an event may have.

@@ -147,7 +147,7 @@ func (e EventRoutes) checkEventFitsWorkers(
 	if bodyBytes < protocol.DefaultMaxMessageSize/4 || e.MaxWorkerMessageBytes == nil {
 		return true
 	}
-	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, &info.Caller)
+	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, info.Subpath, &info.Caller)
 	if limit := workerBodyLimit(maxMessageBytes, r); maxMessageBytes > 0 && bodyBytes > limit.Bytes {
 		problem.Write(w, limit.TooLargeProblem())
 		return false

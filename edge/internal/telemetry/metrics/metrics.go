@@ -37,6 +37,8 @@ type Collector struct {
 	Requests *counters.Requests `json:"Requests"`
 	// EventCounts returns the number of published events by outcome.
 	EventCounts func() (delivered, failed, withoutSubscriber uint64) `json:"Events"`
+	// SkippedSubscribers returns how often an event was kept from a subscriber's private path.
+	SkippedSubscribers func() uint64
 	// DelegatedEventCounts counts, by outcome, how often this edge asked another edge to deliver a large
 	// event to some of the subscribers. After a timeout, this edge makes those deliveries itself.
 	DelegatedEventCounts func() (deliveredByPeer, declined, timedOut uint64) `json:"Shares"`
@@ -74,6 +76,8 @@ var (
 	delegatedEventsDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
 		"Parts of an event fan-out offered to other edges, by outcome: helped (the other edge delivered it), not_taken (it "+
 			"did not accept) or silent (it stopped reporting).", []string{"outcome"}, nil)
+	skippedSubscribersDesc = prometheus.NewDesc("slimfaas_edge_event_subscribers_skipped_total",
+		"Subscribers that did not get an external publisher's event, because a Private rule covers its path.", nil, nil)
 	eventsDesc = prometheus.NewDesc("slimfaas_edge_events_total",
 		"Events published on this edge, by outcome: delivered, failed (on at least one replica) or unheard (no replica was "+
 			"ready).",
@@ -91,7 +95,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, tableEpochDesc, functionsDesc, busConnectedDesc,
 		queueSessionDesc,
-		attemptsHeldDesc, largeUploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
+		attemptsHeldDesc, largeUploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc, skippedSubscribersDesc,
 		shedRequestsDesc, replicasAvoidedDesc, delegatedEventsDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc,
 		requestsDesc,
 		requestSecondsDesc,
@@ -140,6 +144,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	for outcome, n := range map[string]uint64{"helped": deliveredByPeer, "not_taken": declined, "silent": timedOut} {
 		ch <- prometheus.MustNewConstMetric(delegatedEventsDesc, prometheus.CounterValue, float64(n), outcome)
 	}
+	ch <- prometheus.MustNewConstMetric(skippedSubscribersDesc, prometheus.CounterValue, float64(c.SkippedSubscribers()))
 	delivered, failed, withoutSubscriber := c.EventCounts()
 	for outcome, n := range map[string]uint64{"delivered": delivered, "failed": failed, "unheard": withoutSubscriber} {
 		ch <- prometheus.MustNewConstMetric(eventsDesc, prometheus.CounterValue, float64(n), outcome)

@@ -64,6 +64,7 @@ func newCollector(functionCount int) *metrics.Collector {
 		BusConnected: func() bool { return true }, BusOverrunCount: func() uint64 { return 0 },
 		QueueSession: func() (uint64, int) { return 1, 0 }, LargeUploads: func() int64 { return 0 },
 		Conns:                func() (int, uint64) { return 0, 0 },
+		SkippedSubscribers:   func() uint64 { return 0 },
 		EventLoopCalls:       func() uint64 { return 0 },
 		ShedRequests:         func() uint64 { return 0 },
 		DelegatedEventCounts: func() (_, _, _ uint64) { return }, EventCounts: func() (_, _, _ uint64) { return },
