@@ -183,6 +183,15 @@ func (e *edge) noteJobCaller(kind wire.CallerKind, neighbor *wire.JobNeighbor) {
 	}
 }
 
+type jobRequest interface {
+	GetJob() string
+	GetCallerKind() wire.CallerKind
+}
+
+func isHidden(r jobRequest) bool {
+	return r.GetJob() == "private" && r.GetCallerKind() != wire.CallerKind_CALLER_KIND_INTERNAL
+}
+
 func (e *edge) registerJobs() {
 	e.API.HandleJobs(httpapi.JobRoutes{
 		Log: discardLog,
@@ -190,6 +199,9 @@ func (e *edge) registerJobs() {
 			switch c := changes[0].GetChange().(type) {
 			case *wire.JobChange_Submit:
 				e.noteJobCaller(c.Submit.GetCallerKind(), c.Submit.GetNeighbor())
+				if isHidden(c.Submit) {
+					return []*wire.OpResult{{Code: wire.Code_CODE_NOT_FOUND}}, nil
+				}
 			case *wire.JobChange_Cancel:
 				e.noteJobCaller(c.Cancel.GetCallerKind(), c.Cancel.GetNeighbor())
 			case *wire.JobChange_Put:
@@ -205,7 +217,7 @@ func (e *edge) registerJobs() {
 		},
 		ListRuns: func(_ context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
 			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())
-			return &wire.ListJobRunsResponse{Found: true}, nil
+			return &wire.ListJobRunsResponse{Found: !isHidden(r)}, nil
 		},
 		ListJobs: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
 			e.noteJobCaller(r.GetCallerKind(), r.GetNeighbor())

@@ -323,14 +323,16 @@ func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if a.checkCallAccess(w, info, access.ManageCall, call) {
+	if a.checkCallAccess(w, r, info, access.ManageCall, call) {
 		WriteJSON(w, callview.NewStatus(id, call))
 	}
 }
 
 // checkCallAccess reports whether the caller may perform an action on an async call. If not, it responds as
 // if the call did not exist.
-func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, action access.Action, call *wire.Call) bool {
+func (a *API) checkCallAccess(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, action access.Action, call *wire.Call,
+) bool {
 	if !a.exemptionCoversFunction(call.GetFunction(), info) {
 		deleteCORSHeaders(w.Header())
 		Refuse(w, validate.NotFound())
@@ -345,6 +347,8 @@ func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, action a
 	switch decision := access.Decide(&info.Caller, action, resource); {
 	case decision == access.Allow:
 		return true
+	case a.AwaitAddress(r, info):
+		return a.checkCallAccess(w, r, info, action, call)
 	case !exists && !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:

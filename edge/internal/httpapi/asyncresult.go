@@ -34,7 +34,7 @@ func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if !a.checkCallAccess(w, info, access.ManageCall, response.GetCall()) {
+	if !a.checkCallAccess(w, r, info, access.ManageCall, response.GetCall()) {
 		return
 	}
 	result, err := routes.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id[:]}}})
@@ -91,7 +91,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if !a.checkCallAccess(w, info, access.ReadResult, call) {
+	if !a.checkCallAccess(w, r, info, access.ReadResult, call) {
 		return
 	}
 	switch {

@@ -3,10 +3,12 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -43,7 +45,23 @@ func (a *API) HandleEvents(routes EventRoutes) {
 			refuseFunctionTableNotSynced(w)
 			return
 		}
+		if info.Caller.MayGainPermissions() && dependsOnPublisher(a.Functions, info) {
+			a.AwaitAddress(r, info)
+		}
 		routes.servePublish(w, r, info)
+	})
+}
+
+// dependsOnPublisher reports whether an event might be delivered differently if its publisher were a replica. An event
+// without subscribers counts too, so that it cannot be told from a private one by the time that its refusal takes.
+func dependsOnPublisher(functions *replica.Set, info *RequestInfo) bool {
+	subscribers := functions.Subscribers(info.Name)
+	if len(subscribers) == 0 || functions.HasMultipleNamespaces() {
+		return true
+	}
+	return slices.ContainsFunc(subscribers, func(f *replica.Function) bool {
+		subscription := access.Resource{Function: f, Event: info.Name, Path: info.Subpath}
+		return access.Decide(&info.Caller, access.ReachSubscriber, subscription) != access.Allow
 	})
 }
 

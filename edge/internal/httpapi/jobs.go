@@ -123,7 +123,13 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 		callerID := info.CallerID(r)
 		submit.Caller = callerID[:]
 	}
-	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
+	change := &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}}
+	result, err := j.applyChange(r, change)
+	isRefused := result.GetCode() == wire.Code_CODE_NOT_FOUND || result.GetCode() == wire.Code_CODE_INVALID
+	if isRefused && j.becomesInternal(r, info, submit.GetCallerKind()) {
+		submit.CallerKind, submit.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
+		result, err = j.applyChange(r, change)
+	}
 	switch {
 	case err != nil:
 		j.writeQueueError(w, id.String(), err)
@@ -147,6 +153,25 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 		w.WriteHeader(http.StatusAccepted)
 		_, _ = io.WriteString(w, `{"Id":"`+id.String()+`"}`) // fails only if the caller is gone
 	}
+}
+
+// becomesInternal reports whether a caller that the queue has refused as external turns out to be a new replica or job
+// run. Requests about runs wait only after a refusal, or else each starting run would delay its caller's next request.
+func (j JobRoutes) becomesInternal(r *http.Request, info *RequestInfo, refusedAs wire.CallerKind) bool {
+	if refusedAs == wire.CallerKind_CALLER_KIND_INTERNAL {
+		return false
+	}
+	j.api.AwaitAddress(r, info)
+	return info.Caller.Kind() == wire.CallerKind_CALLER_KIND_INTERNAL
+}
+
+// awaitCaller identifies the caller of a request whose result depends on it even without a refusal.
+func (j JobRoutes) awaitCaller(r *http.Request, info *RequestInfo) (wire.CallerKind, *wire.JobNeighbor) {
+	action := info.Action(r.Method)
+	if kind, _ := info.Caller.JobCaller(action); kind != wire.CallerKind_CALLER_KIND_INTERNAL {
+		j.api.AwaitAddress(r, info)
+	}
+	return info.Caller.JobCaller(action)
 }
 
 // applyChange submits one change to the queue and returns its result.
@@ -196,6 +221,8 @@ func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *Reque
 	switch {
 	case err != nil:
 		j.writeUnconfirmedDeletion(w, err)
+	case result.GetCode() == wire.Code_CODE_NOT_FOUND && j.becomesInternal(r, info, kind):
+		j.cancelRun(w, r, info, jobName, id)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
@@ -228,6 +255,10 @@ func (j JobRoutes) serveRunStatus(
 		return
 	}
 	run := response.GetRun()
+	if run == nil && j.becomesInternal(r, info, kind) {
+		j.serveRunStatus(w, r, info, jobName, id)
+		return
+	}
 	if run == nil {
 		Refuse(w, validate.NotFound())
 		return
@@ -271,6 +302,9 @@ func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *Reques
 	switch {
 	case err != nil:
 		j.writeQueueError(w, "", err)
+		return
+	case !response.GetFound() && j.becomesInternal(r, info, kind):
+		j.listRuns(w, r, info, jobName)
 		return
 	case !response.GetFound():
 		Refuse(w, validate.NotFound())
@@ -321,9 +355,9 @@ type runningJob struct {
 }
 
 func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+	kind, neighbor := j.awaitCaller(r, info)
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.ListJobs(ctx, &wire.ListJobsRequest{
 		CallerKind: kind, Neighbor: neighbor,
 	})

@@ -70,7 +70,7 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 		writeBadRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
-	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
+	kind, neighbor := j.awaitCaller(r, info)
 	putChange, err := newJobPut(jobName, options.IdempotencyKey, schedules)
 	if err != nil {
 		j.writeQueueError(w, "", err)
@@ -183,9 +183,9 @@ type listedSchedule struct {
 }
 
 func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
+	kind, neighbor := j.awaitCaller(r, info)
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
 	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
 		Job: jobName, CallerKind: kind, Neighbor: neighbor,
 	})
@@ -224,7 +224,7 @@ func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *R
 func (j JobRoutes) deleteSchedule(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID,
 ) {
-	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
+	kind, neighbor := j.awaitCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{
 			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor},

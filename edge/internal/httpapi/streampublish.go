@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -28,6 +30,7 @@ func (s *StreamRoutes) servePublish(w http.ResponseWriter, r *http.Request, info
 		streams.WriteProblem(w, streams.InvalidName())
 		return
 	}
+	s.awaitAddressForPrivatePath(r, info)
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
 		return
@@ -47,6 +50,21 @@ func (s *StreamRoutes) servePublish(w http.ResponseWriter, r *http.Request, info
 		s.publishLargeBody(w, r, info, caller, bodyStream)
 	default:
 		s.publishInline(w, r, info, caller, body)
+	}
+}
+
+// awaitAddressForPrivatePath keeps the message of a new replica from being stored as that of an external publisher,
+// which a subscriber's private path would turn into a dead letter.
+func (s *StreamRoutes) awaitAddressForPrivatePath(r *http.Request, info *RequestInfo) {
+	functions := s.api.Functions
+	if !info.Caller.MayGainPermissions() || !functions.MayBeStarting(info.Caller.Addr) {
+		return
+	}
+	if slices.ContainsFunc(functions.All(), func(f *replica.Function) bool {
+		_, isSubscribed := f.Spec().StreamSubscription(info.Name)
+		return isSubscribed && access.IsExplicitlyPrivate(f.Spec(), info.Subpath)
+	}) {
+		s.api.AwaitAddress(r, info)
 	}
 }
 

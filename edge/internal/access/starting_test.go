@@ -1,0 +1,73 @@
+package access_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A job run calls a second before the edge learns its address.
+func TestNewAddressIsAwaitedOnlyWhereItMatters(t *testing.T) {
+	t.Parallel()
+	const delay = time.Second
+	for _, c := range []struct {
+		request, want string
+		wantWait      time.Duration
+	}{
+		{"GET /function/shop/x", "yes", 0},
+		{"POST /publish-event/shop/x", "yes", 0},
+		{"POST /publish-stream/public/x", "yes", 0},
+		{"POST /job/report", "ext", 0},
+		{"GET /cluster", "404", 0},
+		{"GET /function/shop/admin", "yes", delay},
+		{"GET /function/keyed/x", "yes", delay},
+		{"GET /async-calls/" + callID("keyed/x"), "yes", delay},
+		{"POST /publish-event/private/x", "yes", delay},
+		{"POST /publish-event/shop/admin", "yes", delay},
+		{"POST /publish-stream/private/x", "home", delay},
+		{"POST /publish-stream/public/admin", "home", delay},
+		{"GET /data/sets/a", "home", delay},
+		{"GET /data/streams", "yes", delay},
+		{"POST /job/private", "home", delay},
+		{"GET /job/private", "home", delay},
+		{"POST /job-schedules/report", "home", delay},
+		{"GET /jobs/status", "home", delay},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			e := newEdgeWithoutListeners(t)
+			const starting = wire.ReplicaState_REPLICA_STATE_STARTING
+			e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: []*wire.Replica{{Name: "run", State: starting}}})
+			report := time.AfterFunc(delay, func() {
+				e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: replicasAt(jobHost, starting)})
+			})
+			defer report.Stop()
+			startedAt := time.Now()
+			method, target, _ := strings.Cut(c.request, " ")
+			got := e.outcome(row{}, entrance{kind: "public"}, caller{host: jobHost}, method, target)
+			if waited := time.Since(startedAt); got != c.want || waited != c.wantWait {
+				t.Errorf("%s: %s after %v, want %s after %v", c.request, got, waited, c.want, c.wantWait)
+			}
+		})
+	}
+}
+
+func newEdgeWithoutListeners(t *testing.T) *edge {
+	t.Helper()
+	functions := replica.NewSet(load.NewTracker())
+	api := httpapi.New(httpapi.Options{
+		Functions: functions, MaxBodyBytes: 1 << 20, FunctionTableSynced: func() bool { return true },
+	})
+	e := &edge{t: t, Edge: &edgetest.Edge{Functions: functions, API: api}}
+	e.registerRoutes(false)
+	e.apply(&wire.FunctionRecord{Name: "shop"}, "PathsStartWithVisibility: Private:/admin",
+		"SubscribeEvents: Public:shop,Private:private", "SubscribeStream: Public:public,Private:private")
+	e.apply(&wire.FunctionRecord{Name: "keyed"}, "RequireKey: true")
+	return e
+}
