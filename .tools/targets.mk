@@ -36,6 +36,7 @@ docs: docs-api ## generate the reference pages from the code
 	  printf '\n## slimfaas, all in one container\n\nThe all-in-one image also reads all the settings above.\n\n'; \
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
 	@go run ./deploy/internal/refdoc
+	@UPDATE=1 go test -count=1 -run TestManualShowsThePolicy ./edge/internal/access
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
 .PHONY: docs-api
 docs-api: ## generate the OpenAPI document, the HTTP API reference and the page of problem types
