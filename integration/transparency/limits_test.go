@@ -224,8 +224,11 @@ var notLimits = map[string]string{
 		call.nonWakingWaitTimeout call.nonWakingPollInterval call.leasePollInterval shed.minInterval
 		EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER
 		EDGE_ACCESS_LOG_PER_SECOND`,
+	"It only delays a request that would otherwise be refused.": `
+		replica.addressReportTimeout replica.lateStartTimeout replica.unannouncedStartTimeout replica.unknownAddressTTL
+		replica.maxUnknownAddresses`,
 	"It does not apply to sync calls on the public listener.": `
-		serve.IdleTimeout serve.http2WriteByteTimeout serve.readyCheckTimeout replica.runAddressTimeout EDGE_MAX_POLLS
+		serve.IdleTimeout serve.http2WriteByteTimeout serve.readyCheckTimeout EDGE_MAX_POLLS
 		EDGE_KEYLESS_MAX_DELAY EDGE_DELIVERIES EDGE_DELIVERY_BYTES EDGE_MAX_ASYNC_BODY EDGE_ASYNC_UPLOADS
 		EDGE_EVENT_MAX_BODY_BYTES EDGE_ASYNC_TAKING EDGE_ASYNC_TAKING_BYTES EDGE_EVENT_CONCURRENCY EDGE_SCALE_MAX
 		EDGE_FILE_TRANSFERS`,

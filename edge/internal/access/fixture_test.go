@@ -187,7 +187,10 @@ func (e *edge) apply(record *wire.FunctionRecord, annotations ...string) {
 
 func replicasAt(host byte, state wire.ReplicaState) (replicas []*wire.Replica) {
 	for _, addr := range addressesOf(host) {
-		replicas = append(replicas, &wire.Replica{Name: addr.String(), Host: addr.String(), State: state})
+		replicas = append(replicas, &wire.Replica{
+			Name: addr.String(), Host: addr.String(), State: state,
+			Identity: &wire.Identity{Addresses: []*wire.OwnAddress{{Ip: addr.String()}}},
+		})
 	}
 	return replicas
 }
@@ -197,7 +200,7 @@ func (e *edge) addCallers() {
 	e.apply(&wire.FunctionRecord{Name: "trusted", Replicas: replicasAt(replicaHost, ready)})
 	e.apply(&wire.FunctionRecord{Name: "untrusted", Replicas: replicasAt(untrustedHost, ready)}, "DefaultTrust: Untrusted")
 	e.apply(&wire.FunctionRecord{Name: "neighbor", Namespace: "away", Replicas: replicasAt(awayHost, ready)})
-	e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: replicasAt(jobHost, ready)})
+	e.apply(&wire.FunctionRecord{Name: "job/report", Kind: "Job", Replicas: replicasAt(jobHost, ready)})
 	stopping := replicasAt(stoppingHost, wire.ReplicaState_REPLICA_STATE_GONE)
 	e.apply(&wire.FunctionRecord{Name: "stopping", Replicas: stopping})
 }

@@ -23,6 +23,7 @@ func (a *App) setUpPorts(calls *call.Handler) {
 		HTTPServer: a.publicServer, OnChange: a.loadTracker.RequestFullReport, Log: a.log,
 	})
 	a.functions.IsOwnAddress = a.functionPorts.IsOwnAddress
+	a.functions.LocalNetworks = localNetworks()
 	a.loadReporter.Listeners = a.functionPorts.Report
 }
 

@@ -82,7 +82,6 @@ func New(o Options) *Manager {
 		Options: o, grantsChanged: notify.NewSignal(), listeners: map[int]*listener{},
 		owners: map[string]*replica.Function{},
 	}
-	m.addressWaiter.AwaitsReplicas = true
 	m.tcpCtx, m.abortTCP = context.WithCancel(context.Background())
 	return m
 }

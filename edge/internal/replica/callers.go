@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"iter"
 	"net/netip"
 	"slices"
 	"time"
@@ -16,24 +17,28 @@ type addressOwner struct {
 	isTrusted             bool   // a replica of a Trusted function, or a job run
 	systemNamespace       string // the namespace that SlimFaas runs in; empty if the scaler is too old to publish it
 	trustsOtherNamespaces bool   // the installation treats callers from any namespace as internal
+	mayRelay              bool   // a function's replica whose address, according to its platform, is its own
+	isStopping            bool
+	expiresUnixMs         int64 // the end of its grace period, or 0
 }
 
 // addAddresses indexes the addresses of a snapshot's replicas. s.mu must be held.
 func (s *Set) addAddresses(snapshot *functionSnapshot) {
 	for addr, owner := range snapshot.ownersByAddress() {
 		// Copy on write, for lock-free readers.
-		s.addressOwners.Store(addr, append(slices.Clone(s.ownersOf(addr)), owner))
+		s.addressOwners.Store(addr, append(slices.Clone(s.listedOwnersOf(addr)), owner))
 	}
 }
 
 // removeAddresses undoes addAddresses. s.mu must be held.
 func (s *Set) removeAddresses(snapshot *functionSnapshot) {
 	for addr, owner := range snapshot.ownersByAddress() {
-		owners := slices.Clone(s.ownersOf(addr))
+		owners := slices.Clone(s.listedOwnersOf(addr))
 		if i := slices.Index(owners, owner); i >= 0 {
 			owners = slices.Delete(owners, i, i+1)
 		}
 		if len(owners) == 0 {
+			s.starting.forget(addr) // a restarted container often gets the same address
 			s.addressOwners.Delete(addr)
 		} else {
 			s.addressOwners.Store(addr, owners)
@@ -42,7 +47,7 @@ func (s *Set) removeAddresses(snapshot *functionSnapshot) {
 }
 
 // applyJob records the addresses of a job's runs. Jobs make calls but receive none, so they have no Function.
-// s.mu must be held.
+// The stopping replicas of a deleted function arrive in the same way. s.mu must be held.
 func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 	oldSnapshot := s.jobs[rec.GetName()]
 	delete(s.jobs, rec.GetName())
@@ -54,31 +59,75 @@ func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 	if oldSnapshot != nil {
 		s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
 	}
-	s.expectedRuns.update(time.Now(), oldSnapshot, s.jobs)
 }
 
-// ownersByAddress returns the addresses that identify a caller: those that belong exclusively to a live replica
-// or run.
-func (snapshot *functionSnapshot) ownersByAddress() map[netip.Addr]addressOwner {
-	ownerByAddr := map[netip.Addr]addressOwner{}
-	for _, r := range snapshot.record.GetReplicas() {
-		addr, err := netip.ParseAddr(r.GetHost())
-		if err != nil || r.GetSharedAddress() || r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE {
-			continue // a host name is not an IP address, and a gone replica's address may have been reassigned
-		}
-		ownerByAddr[addr.Unmap().WithZone("")] = addressOwner{
-			namespace: snapshot.record.GetNamespace(), isTrusted: snapshot.spec.DefaultTrust == function.Trusted,
-			systemNamespace:       snapshot.record.GetOwnNamespace(),
-			trustsOtherNamespaces: snapshot.record.GetTrustsOtherNamespaces(),
+// ownersByAddress returns the addresses that identify the snapshot's replicas or runs as callers.
+func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addressOwner] {
+	return func(yield func(netip.Addr, addressOwner) bool) {
+		record := snapshot.record
+		for _, r := range record.GetReplicas() {
+			for _, address := range callerAddresses(r) {
+				addr, err := netip.ParseAddr(address.GetIp())
+				if err != nil {
+					continue // a host name
+				}
+				owner := addressOwner{
+					namespace: record.GetNamespace(), isTrusted: snapshot.spec.DefaultTrust == function.Trusted,
+					systemNamespace: record.GetOwnNamespace(), trustsOtherNamespaces: record.GetTrustsOtherNamespaces(),
+					// A job may open foreign pages in a browser, and cannot be declared Untrusted.
+					mayRelay:      r.GetIdentity() != nil && record.GetKind() != "Job",
+					isStopping:    r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE || address.GetExpiresUnixMs() != 0,
+					expiresUnixMs: address.GetExpiresUnixMs(),
+				}
+				if !yield(addr.Unmap().WithZone(""), owner) {
+					return
+				}
+			}
 		}
 	}
-	return ownerByAddr
 }
 
-func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
+// callerAddresses returns the addresses by which a replica or run is recognized.
+func callerAddresses(r *wire.Replica) []*wire.OwnAddress {
+	switch {
+	case r.GetSharedAddress():
+		return nil
+	case r.GetIdentity() != nil:
+		return r.GetIdentity().GetAddresses()
+	case r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE:
+		return nil // nothing says that it still has its address
+	}
+	return []*wire.OwnAddress{{Ip: r.GetHost()}}
+}
+
+// listedOwnersOf returns everyone for whom the function table lists addr.
+func (s *Set) listedOwnersOf(addr netip.Addr) []addressOwner {
 	value, _ := s.addressOwners.Load(addr.Unmap().WithZone(""))
 	owners, _ := value.([]addressOwner)
 	return owners
+}
+
+// ownersOf returns the current owners of addr. One that is stopping loses the address at the end of its grace period,
+// or when a running one has it.
+func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
+	owners := s.listedOwnersOf(addr)
+	if !slices.ContainsFunc(owners, func(owner addressOwner) bool { return owner.isStopping }) {
+		return owners
+	}
+	isReassigned := slices.ContainsFunc(owners, func(owner addressOwner) bool { return !owner.isStopping })
+	now := time.Now().UnixMilli()
+	return slices.DeleteFunc(slices.Clone(owners), func(owner addressOwner) bool {
+		return (owner.isStopping && isReassigned) || (owner.expiresUnixMs != 0 && now >= owner.expiresUnixMs)
+	})
+}
+
+// TrustsRelay reports whether addr belongs to a replica that the function trusts, and to nobody else. No user's
+// browser has such an address, so the headers of a browser or proxy show only that the replica relays a request.
+func (f *Function) TrustsRelay(addr netip.Addr) bool {
+	owners := f.set.ownersOf(addr)
+	return len(owners) > 0 && !slices.ContainsFunc(owners, func(owner addressOwner) bool {
+		return !owner.mayRelay || !owner.isTrusted || !f.sharesNamespace(owner)
+	})
 }
 
 // Trusts reports whether the function treats a caller at addr as internal, which gives it access to private

@@ -138,30 +138,3 @@ func (l *Lease) MarkTCPEstablished() {
 	l.MarkResponded()
 	l.MarkStreaming()
 }
-
-// lacksAddresses reports whether the function is about to get a replica whose address is not in its record yet.
-func (snapshot *functionSnapshot) lacksAddresses() bool {
-	missing := int(snapshot.record.GetWanted())
-	for _, r := range snapshot.record.GetReplicas() {
-		if r.GetHost() != "" && r.GetState() != wire.ReplicaState_REPLICA_STATE_GONE || r.GetWorker() != nil {
-			missing--
-		}
-	}
-	return missing > 0
-}
-
-// countMissingAddresses updates functionsLackingAddresses after a function's snapshot has been replaced.
-func (s *Set) countMissingAddresses(before, after *functionSnapshot) {
-	if after.lacksAddresses() {
-		s.functionsLackingAddresses.Add(1)
-	}
-	if before.lacksAddresses() {
-		s.functionsLackingAddresses.Add(-1)
-	}
-}
-
-// MayBeStarting reports whether a caller at addr could be a replica or job run that has started before its address
-// reached the function table.
-func (s *Set) MayBeStarting(addr netip.Addr) bool {
-	return s.MayBeNewJobRun(addr) || s.functionsLackingAddresses.Load() > 0 && len(s.ownersOf(addr)) == 0
-}

@@ -12,6 +12,7 @@ package replica
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -35,6 +36,9 @@ type Set struct {
 	// IsOwnAddress, if not nil, reports whether an address belongs to SlimFaas, so that no edge port may lead to it. Set
 	// it before the first Apply.
 	IsOwnAddress func(host string, port int) bool `json:"-"`
+	// LocalNetworks are the networks of the edge's interfaces, on which a container may start before the scaler hears
+	// of it. Set them before the first request.
+	LocalNetworks []netip.Prefix `json:"-"`
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
@@ -48,8 +52,7 @@ type Set struct {
 
 	timesReplicasAvoided atomic.Uint64
 
-	expectedRuns              expectedRunAddresses
-	functionsLackingAddresses atomic.Int64 // see functionSnapshot.lacksAddresses
+	starting startingCallers
 
 	mu   sync.Mutex                   // guards writers of the maps
 	jobs map[string]*functionSnapshot // by record name; used for the addresses of job runs
@@ -83,6 +86,7 @@ func (s *Set) All() []*Function {
 // the record's decoded specification, or nil for a deletion.
 func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	f := s.applyRecord(rec, spec)
+	s.starting.update(time.Now(), rec.GetName(), awaitedReplicas(rec, spec))
 	if f == nil {
 		return
 	}
@@ -135,7 +139,6 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 			return nil
 		}
 		s.removeAddresses(f.snapshot.Load())
-		s.countMissingAddresses(f.snapshot.Load(), &functionSnapshot{})
 		s.eventIndex.update(f, f.snapshot.Load(), nil)
 		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
@@ -162,7 +165,6 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	}
 	s.addAddresses(f.snapshot.Load())
 	s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
-	s.countMissingAddresses(oldSnapshot, f.snapshot.Load())
 	return f
 }
 

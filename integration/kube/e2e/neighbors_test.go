@@ -283,6 +283,8 @@ func TestNamespaceIsolation(t *testing.T) {
 		}
 	})
 
+	t.Run("a stopping pod", func(t *testing.T) { testStoppingPodIsInternal(t, publicEdgeURL) })
+
 	t.Run("the address of a terminated pod", func(t *testing.T) {
 		name, address := a.waitForPod("shop")
 		// Reproduce the result of an eviction: a terminated pod whose status still has an IP address.

@@ -19,6 +19,7 @@ func (t *leaderTerm) updateRecordsWithoutWorkload(
 ) (records []*wire.FunctionRecord) {
 	names := t.Workloads.TakeWorkerChanges()
 	if workloads != t.lastWorkloads { // a function can disappear only when the snapshot is replaced
+		records = t.Publisher.SetDeletedFunctions(now, t.lastWorkloads, workloads)
 		t.lastWorkloads = workloads
 		for name := range t.states {
 			if workloads.Functions[name] == nil {

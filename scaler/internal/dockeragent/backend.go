@@ -148,6 +148,7 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		published.StartedUnixMs = info.state.StartedAt.UnixMilli()
 	}
 	published.Host, published.Port, published.Health = info.address, info.port, info.probe
+	published.Addresses = strings.Join(info.addresses, " ")
 	switch r.Phase {
 	case plan.Up:
 		readiness := w.readiness[r.ID]

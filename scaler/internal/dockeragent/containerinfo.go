@@ -48,6 +48,9 @@ type containerInfo struct {
 	labels       map[string]string
 	createdAt    time.Time
 
+	// addresses are those on all networks shared with the edges, while it is running or paused.
+	addresses []string
+
 	address string // on a network shared with the edges; empty if there is none, or it is not running
 	port    int    // the port to which function calls are sent; 0 if unknown
 	health  healthStatus
@@ -255,9 +258,12 @@ const maxHealthOutputBytes = 200
 // findAddress sets the address from the first network shared with the edges, or records a problem if there is
 // none.
 func (info *containerInfo) findAddress(networks []string) {
-	address, isAttached := addressOnNetworks(info.inspected, networks)
+	addresses, isAttached := addressesOnNetworks(info.inspected, networks)
 	if info.state.Status == plan.Running {
-		info.address = address
+		info.address = firstOrEmpty(addresses)
+	}
+	if info.state.Status == plan.Running || info.state.Status == plan.Paused {
+		info.addresses = addresses
 	}
 	networksYAML := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
 	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
@@ -271,9 +277,9 @@ func (info *containerInfo) findAddress(networks []string) {
 	}
 }
 
-// addressOnNetworks returns a container's address on the first of networks where it has one; nil means all
-// its networks. isAttached reports whether it is attached to any of them.
-func addressOnNetworks(c *container.InspectResponse, networks []string) (address string, isAttached bool) {
+// addressesOnNetworks returns a container's addresses on networks, in their order; nil means all its networks.
+// isAttached reports whether it is attached to any of them.
+func addressesOnNetworks(c *container.InspectResponse, networks []string) (addresses []string, isAttached bool) {
 	attached := c.NetworkSettings.Networks
 	if networks == nil {
 		networks = slices.Sorted(maps.Keys(attached))
@@ -287,11 +293,11 @@ func addressOnNetworks(c *container.InspectResponse, networks []string) (address
 		// A network may be IPv4-only or IPv6-only.
 		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} {
 			if ip.IsValid() {
-				return ip.String(), true
+				addresses = append(addresses, ip.String())
 			}
 		}
 	}
-	return "", isAttached
+	return addresses, isAttached
 }
 
 // pausesToSleep reports whether the container is paused rather than stopped when it sleeps.

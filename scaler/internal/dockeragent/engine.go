@@ -219,7 +219,7 @@ func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.Ev
 		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy),
 		string(events.ActionRemove),
 		string(events.ActionHealthStatus), string(events.ActionUpdate), string(events.ActionConnect),
-		podmanEventDied, podmanEventCleanup)
+		string(events.ActionDisconnect), podmanEventDied, podmanEventCleanup)
 	return e.api().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})
 }
 

@@ -251,10 +251,13 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	switch state.Status {
 	case container.StateRunning, container.StatePaused, container.StateRemoving:
 		run.State = wire.LocalRunRunning
-		run.Host, _ = addressOnNetworks(c, networks)
+		addresses, _ := addressesOnNetworks(c, networks)
+		run.Host = firstOrEmpty(addresses)
+		run.Addresses = strings.Join(addresses, " ")
 		return run, 0
 	case container.StateRestarting:
 		run.State, run.Attempts = wire.LocalRunRetrying, c.RestartCount
+		run.Arriving = true // the engine starts the next attempt without notice
 		run.Detail = fmt.Sprintf("%s; attempt %d, will be retried", describeExit(state), run.Attempts)
 		return run, 0
 	}

@@ -50,7 +50,7 @@ func TestRunStateFromContainer(t *testing.T) {
 		"between two attempts": {
 			container.State{Status: container.StateRestarting, Running: true, Restarting: true, ExitCode: 3}, 1,
 			wire.LocalRun{
-				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3,
+				State: wire.LocalRunRetrying, Arriving: true, Attempts: 1, ExitCode: 3,
 				Detail: "exit status 3; attempt 1, will be retried", StartedUnixMs: createdAt.UnixMilli(),
 			}, false,
 		},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -25,6 +26,8 @@ type jobRun struct {
 	ctx               context.Context // canceled by requestDelete
 	requestDelete     context.CancelFunc
 	initialStateKnown chan struct{} // closed once its state has been read from the engine
+
+	containerID atomic.Value // a string, once the container exists; also read by the event loop
 
 	spec    *containerSpec // the container to create; nil once it exists
 	isFinal bool           // its state no longer changes; it only waits to be dropped
@@ -120,6 +123,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		}), false
 	}
 	tracked.spec = nil
+	tracked.containerID.Store(ctr.ID)
 	if ctr.State.Status == container.StateCreated && ctr.State.Error == "" {
 		// Arriving tells scalers that the run is about to get an address and may use it before it is
 		// published.

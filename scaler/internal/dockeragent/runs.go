@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
 
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
@@ -183,6 +184,9 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 	for {
 		select {
 		case e := <-stream.Messages:
+			if e.Type == events.NetworkEventType {
+				r.wakeRunIn(e.Actor.Attributes["container"])
+			}
 			if !isContainerEventWithLabel(&e, job.AnnotationJob) {
 				continue
 			}
@@ -201,6 +205,17 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 		}
 		if err := r.syncAll(ctx); err != nil {
 			return true, err
+		}
+	}
+}
+
+// wakeRunIn makes the run in a container, if there is one, inspect it again.
+func (r *runManager) wakeRunIn(containerID string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, tracked := range r.runs {
+		if tracked.containerID.Load() == containerID {
+			tracked.wakeup.Send()
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
 )
 
 // containerIDPattern finds the ID of this process's own container in /proc/self/mountinfo, in the path where
@@ -50,4 +51,19 @@ func (d *Driver) discoverSelf(ctx context.Context) error {
 	}
 	d.networks, d.ownProject, d.ownContainerID = networks, project, id
 	return nil
+}
+
+// followOwnNetworks reads all containers' addresses again if e shows that SlimFaas has joined or left a network.
+func (d *Driver) followOwnNetworks(ctx context.Context, e *events.Message) error {
+	d.mu.Lock()
+	ownID := d.ownContainerID
+	d.mu.Unlock()
+	if ownID == "" || e.Type != events.NetworkEventType || e.Actor.Attributes["container"] != ownID {
+		return nil
+	}
+	if err := d.discoverSelf(ctx); err != nil {
+		return err
+	}
+	d.runs.functionsChanged.Send() // makes it inspect every run
+	return d.syncAll(ctx, false)
 }

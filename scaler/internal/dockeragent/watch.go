@@ -120,6 +120,9 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 		select {
 		case e := <-stream.Messages:
 			d.handleEvent(ctx, e)
+			if err := d.followOwnNetworks(ctx, &e); err != nil {
+				return true, err
+			}
 		case err := <-stream.Err:
 			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
 		case <-syncTicker.C:
@@ -140,9 +143,9 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	d.updateDependentsFromEvent(&e)
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
-		// Every container start causes a network event. Such an event matters only for a container with a
-		// configuration problem, which joining a network may have fixed.
-		if w := d.workloadByContainer[id]; w == nil || len(w.containers[id].problems) == 0 {
+		// Every container start causes a network event. Such an event matters only if it changes the addresses of a
+		// running container, or may have fixed a configuration problem.
+		if w := d.workloadByContainer[id]; w == nil || len(w.containers[id].problems)+len(w.containers[id].addresses) == 0 {
 			d.mu.Unlock()
 			return
 		}

@@ -7,34 +7,52 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// runAddresses holds the addresses of one job's runs, by run name. The address is empty for a run that is
-// about to get one.
+// runAddresses holds one job's runs that have an address or are about to get one, sorted by name.
 type runAddresses struct {
 	namespace string
-	addresses map[string]string
+	runs      []*wire.Replica
 }
 
-// addressesByJob returns the addresses of all active runs, by job name. Runs whose job is no longer
-// configured are omitted.
-func addressesByJob(
+// addressesByJob returns the addresses of all runs that have not exited, by job name. The runs of a job that is no
+// longer configured keep the namespace under which they were published, and are omitted if there is none.
+func (t *leaderTerm) addressesByJob(
 	jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run,
 ) map[string]runAddresses {
 	byJob := map[string]runAddresses{}
-	for name, run := range observedRuns {
+	for _, name := range slices.Sorted(maps.Keys(observedRuns)) {
+		run := observedRuns[name]
 		job, isConfigured := jobs[run.Job]
-		if !isConfigured || run.Host == "" && !run.AddressPending || run.Phase.IsTerminal() {
-			continue
+		published, wasPublished := t.publishedAddresses[run.Job]
+		if replica := runAsReplica(&run); replica != nil && (isConfigured || wasPublished) {
+			byJob[run.Job] = runAddresses{
+				namespace: cmp.Or(job.Namespace, published.namespace), runs: append(byJob[run.Job].runs, replica),
+			}
 		}
-		if byJob[run.Job].addresses == nil {
-			byJob[run.Job] = runAddresses{namespace: job.Namespace, addresses: map[string]string{}}
-		}
-		byJob[run.Job].addresses[name] = run.Host
 	}
 	return byJob
+}
+
+// runAsReplica converts a run to its form in the function table, or returns nil if it cannot be a caller.
+func runAsReplica(run *orchestrator.Run) *wire.Replica {
+	replica := &wire.Replica{Name: run.Name, Host: run.Host, Identity: publisher.BuildIdentity(run.Identity)}
+	switch isActive := !run.Phase.IsTerminal(); {
+	case isActive && run.Host != "":
+		replica.State = wire.ReplicaState_REPLICA_STATE_READY
+	case isActive && run.AddressPending:
+		replica.State = wire.ReplicaState_REPLICA_STATE_STARTING
+	case !run.Identity.IsEmpty(): // a Job can fail before its pods have stopped
+		replica.State = wire.ReplicaState_REPLICA_STATE_GONE
+	default:
+		return nil
+	}
+	return replica
 }
 
 // publishAddresses publishes the run addresses that have changed, so that edges treat the runs as internal
@@ -42,7 +60,7 @@ func addressesByJob(
 func (t *leaderTerm) publishAddresses(
 	ctx context.Context, jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run,
 ) error {
-	current := addressesByJob(jobs, observedRuns)
+	current := t.addressesByJob(jobs, observedRuns)
 	for name := range t.publishedAddresses {
 		if _, ok := current[name]; !ok {
 			current[name] = runAddresses{}
@@ -50,23 +68,14 @@ func (t *leaderTerm) publishAddresses(
 	}
 	for name, latest := range current {
 		if previous := t.publishedAddresses[name]; previous.namespace == latest.namespace &&
-			maps.Equal(previous.addresses, latest.addresses) {
+			slices.EqualFunc(previous.runs, latest.runs, func(a, b *wire.Replica) bool { return proto.Equal(a, b) }) {
 			continue
 		}
-		runs := make([]*wire.Replica, 0, len(latest.addresses))
-		for run, address := range latest.addresses {
-			state := wire.ReplicaState_REPLICA_STATE_READY
-			if address == "" {
-				state = wire.ReplicaState_REPLICA_STATE_STARTING
-			}
-			runs = append(runs, &wire.Replica{Name: run, Host: address, State: state})
-		}
-		slices.SortFunc(runs, func(a, b *wire.Replica) int { return cmp.Compare(a.GetName(), b.GetName()) })
-		if err := t.PublishAddresses(ctx, name, latest.namespace, runs); err != nil {
+		if err := t.PublishAddresses(ctx, name, latest.namespace, latest.runs); err != nil {
 			return fmt.Errorf("publish run addresses of job %s: %w", name, err)
 		}
 		t.publishedAddresses[name] = latest
-		if len(latest.addresses) == 0 {
+		if len(latest.runs) == 0 {
 			delete(t.publishedAddresses, name)
 		}
 	}

@@ -58,6 +58,20 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 	}
 }
 
+func TestRunKeepsItsAddressUntilItExits(t *testing.T) {
+	t.Parallel()
+	term := &leaderTerm{publishedAddresses: map[string]runAddresses{"removed": {namespace: "shop"}}}
+	identity := &orchestrator.Identity{Addresses: []orchestrator.OwnAddress{{IP: "10.0.0.1"}}}
+	got := term.addressesByJob(nil, map[string]orchestrator.Run{
+		"stopping": {Job: "removed", Phase: orchestrator.RunFailed, Identity: identity},
+		"exited":   {Job: "removed", Phase: orchestrator.RunFailed, Identity: &orchestrator.Identity{}},
+		"unknown":  {Job: "unknown", Phase: orchestrator.RunRunning, Identity: identity},
+	})
+	if len(got) != 1 || got["removed"].namespace != "shop" || len(got["removed"].runs) != 1 {
+		t.Errorf("addresses: %v", got)
+	}
+}
+
 // recordingQueue records the last job configuration that it received.
 type recordingQueue struct {
 	Queue

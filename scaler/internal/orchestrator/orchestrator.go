@@ -139,7 +139,9 @@ type Replica struct {
 	// HasSharedAddress means that Host does not identify the replica as a caller, as for a pod on the host
 	// network.
 	HasSharedAddress bool
-	Ports            []uint32
+	// Identity is nil if the replica can be recognized only by Host, like a local process.
+	Identity *Identity
+	Ports    []uint32
 	// PortReason describes how Ports[0], which receives the calls, was chosen; empty if there was no choice.
 	PortReason     string
 	Phase          Phase

@@ -102,5 +102,6 @@ type Run struct {
 	Host               string // address while it runs; empty if it is the node's address or not yet known
 	AddressPending     bool   // Host is not reported yet, but the run may already be using it
 	StartedAt, EndedAt time.Time
-	Output             string // tail of its output, set once it has ended
+	Output             string    // tail of its output, set once it has ended
+	Identity           *Identity // nil if the run can be recognized only by Host
 }

@@ -72,6 +72,7 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.NotReadyReason, Instance: r.IncarnationID,
 		WasReady:      r.WasReady,
 		SharedAddress: r.HasSharedAddress,
+		Identity:      BuildIdentity(r.Identity),
 	}
 	if w := r.Worker; w != nil {
 		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}

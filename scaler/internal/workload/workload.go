@@ -92,6 +92,7 @@ type Snapshot struct {
 	WatchConnected  bool                 // the orchestrator is being watched now
 	WatchGeneration int                  // how many times the watch has connected
 	GroupMembers    []string             // the sorted names of the functions in exclusive groups
+	Deleted         map[string]*Function // deleted functions whose replicas are still stopping, by key
 
 	pauses pauseState
 }
@@ -115,6 +116,7 @@ type Set struct {
 
 	mu                  sync.Mutex
 	byKey               map[string]*Function
+	deleted             map[string]*Function // see Snapshot.Deleted
 	workerFunctions     map[string]*Function // functions with connected workers, by name; nil until first reported
 	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
 	disconnected        disconnectedFunctions
@@ -137,7 +139,9 @@ var _ orchestrator.Sink = (*Set)(nil)
 
 // New returns an empty Set.
 func New(now func() time.Time, log *slog.Logger) *Set {
-	return &Set{now: now, log: log, byKey: map[string]*Function{}, componentAlive: map[string]bool{}}
+	return &Set{
+		now: now, log: log, byKey: map[string]*Function{}, deleted: map[string]*Function{}, componentAlive: map[string]bool{},
+	}
 }
 
 // NotifyOnChange registers a channel of capacity 1 that is signalled, without blocking, after each change.
@@ -176,7 +180,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	snapshot := &Snapshot{
 		Functions: make(map[string]*Function, len(s.byKey)), ComponentAlive: maps.Clone(s.componentAlive), Synced: s.synced,
 		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration,
-		pauses: s.pauses,
+		pauses: s.pauses, Deleted: maps.Clone(s.deleted),
 	}
 	for _, fn := range s.byKey {
 		other := snapshot.Functions[fn.Name]
@@ -217,6 +221,7 @@ func takesPrecedence(a, b *Function) bool {
 func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator.Component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	clear(s.deleted)
 	old := s.byKey
 	s.byKey = make(map[string]*Function, len(workloads))
 	for i := range workloads {

@@ -11,27 +11,22 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 const (
-	waitTimeout  = 5 * time.Second
-	pollInterval = 25 * time.Millisecond
-	maxWaiters   = 100
+	waitTimeout = 5 * time.Second
+	maxWaiters  = 100
 )
 
 // A Waiter holds a limited number of callers. The zero value is ready to use.
 type Waiter struct {
-	// AwaitsReplicas makes the waiter expect the addresses of functions' replicas, and not only those of job runs.
-	AwaitsReplicas bool
-	waiters        atomic.Int32
+	waiters atomic.Int32
 }
 
 // Wait blocks until the caller's address is known, no address is expected any more, or the timeout expires. It reports
 // whether it has waited.
 func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *access.Principal) bool {
-	isExpected := functions.MayBeNewJobRun(caller.Addr) || (w.AwaitsReplicas && functions.MayBeStarting(caller.Addr))
-	if !caller.MayGainPermissions() || !isExpected {
+	if !caller.MayGainPermissions() || !functions.MayBeStarting(caller.Addr) {
 		return false
 	}
 	defer w.waiters.Add(-1)
@@ -40,9 +35,6 @@ func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *acces
 	}
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	functions.WaitForJobRunAddress(ctx, caller.Addr)
-	for w.AwaitsReplicas && functions.MayBeStarting(caller.Addr) && ctx.Err() == nil {
-		notify.Sleep(ctx, pollInterval)
-	}
+	functions.WaitForAddress(ctx, caller.Addr)
 	return true
 }

@@ -230,6 +230,7 @@ func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
 		ImageUnavailable: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving,
 		StartedAt: timeFromUnixMs(wireRun.StartedUnixMs),
 		EndedAt:   timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
+		Identity: identityFromWire(wireRun.Addresses),
 	}
 }
 

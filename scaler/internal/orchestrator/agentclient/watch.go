@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -216,6 +217,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		ReadinessProbe: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 		FailsToStart: src.State == wire.LocalBackoff && src.Detail != "",
 		StartedAt:    timeFromUnixMs(src.StartedUnixMs),
+		Identity:     identityFromWire(src.Addresses),
 	}
 	if src.Port > 0 && src.Port < 1<<16 {
 		replica.Ports = []uint32{uint32(src.Port)}
@@ -237,4 +239,17 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		replica.Phase = orchestrator.Starting
 	}
 	return replica
+}
+
+// identityFromWire converts the addresses of a container. They do not expire, because the engine kills a container at
+// the end of its grace period.
+func identityFromWire(addresses string) *orchestrator.Identity {
+	if addresses == "" {
+		return nil
+	}
+	identity := &orchestrator.Identity{}
+	for ip := range strings.FieldsSeq(addresses) {
+		identity.Addresses = append(identity.Addresses, orchestrator.OwnAddress{IP: ip})
+	}
+	return identity
 }

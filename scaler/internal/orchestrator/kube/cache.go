@@ -113,6 +113,8 @@ type clusterCache struct {
 	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
 	unscalableOwners map[string]workloadRef
 	routing          serviceRouting
+	claims           *addressClaims
+	deletedFunctions map[workloadRef]deletedFunction
 	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }
 
@@ -126,6 +128,7 @@ func newClusterCache(namespace string) *clusterCache {
 		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
 		ownPodRequests: map[string]podResourceRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
 		unscalableOwners: map[string]workloadRef{}, routing: newServiceRouting(),
+		claims: &addressClaims{}, deletedFunctions: map[workloadRef]deletedFunction{},
 	}
 }
 
@@ -281,6 +284,7 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 }
 
 func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
+	cluster.rememberIfPodsRemain(time.Now(), r)
 	delete(cluster.workloads, r)
 	delete(cluster.podCreateErrors, r)
 	delete(cluster.replicaChanges, r)
@@ -491,7 +495,9 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	}
 	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
-		w.Replicas = append(w.Replicas, pods[name].toReplica(hints))
+		replica := pods[name].toReplica(hints)
+		replica.Identity = cluster.claims.identityOf(pods[name].pod)
+		w.Replicas = append(w.Replicas, replica)
 	}
 	flagMissingPort(w.Replicas)
 	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {

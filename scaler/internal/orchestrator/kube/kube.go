@@ -80,6 +80,7 @@ type Driver struct {
 	configuredJobs job.Configurations
 	log            *slog.Logger
 	listCount      atomic.Uint64
+	claims         atomic.Pointer[addressClaims] // those of cluster, for the watch of jobs
 
 	mu                       sync.Mutex
 	cluster                  *clusterCache        // nil until the first listing completes
@@ -101,7 +102,7 @@ type Driver struct {
 	routingChanged      notify.Signal // wakes RouteServices
 	pendingEvents       chan *corev1.Event
 
-	runMu          sync.Mutex
+	runMu          sync.Mutex       // may be taken while mu is held, but not the reverse
 	activeJobWatch *jobWatchSession // the watch of jobs; nil until its first listing completes
 }
 

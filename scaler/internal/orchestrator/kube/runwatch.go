@@ -359,6 +359,7 @@ func (d *Driver) defaultJobNamespace() string {
 func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
+	run.Identity = s.runIdentity(name)
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
 	}

@@ -108,6 +108,7 @@ func trimPod(object any) (any, error) {
 	}
 	p.Status = corev1.PodStatus{
 		Phase: p.Status.Phase, PodIP: p.Status.PodIP, Reason: p.Status.Reason, Message: p.Status.Message,
+		PodIPs:                p.Status.PodIPs,
 		Conditions:            trimPodConditions(p.Status.Conditions),
 		ContainerStatuses:     trimContainerStatuses(p.Status.ContainerStatuses),
 		InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
@@ -134,10 +135,10 @@ func trimOwnPod(object any) (any, error) {
 	if !ok {
 		return object, nil
 	}
-	requests, nodeName, addresses := sumRequests(&p.Spec), p.Spec.NodeName, p.Status.PodIPs
+	requests, nodeName := sumRequests(&p.Spec), p.Spec.NodeName
 	labels := map[string]string{componentLabel: p.Labels[componentLabel]}
 	_, err := trimPod(p)
-	p.Spec.Resources, p.Spec.NodeName, p.Status.PodIPs, p.Labels = requests, nodeName, addresses, labels
+	p.Spec.Resources, p.Spec.NodeName, p.Labels = requests, nodeName, labels
 	return p, err
 }
 

@@ -157,6 +157,8 @@ func (s *watchSession) publishSnapshot() {
 		components = append(components, component)
 	}
 	s.cluster = s.sessionCache
+	s.claims.Store(s.cluster.claims)
+	s.republishRuns()
 	workloads := s.cluster.buildWorkloads()
 	clear(s.publishedWorkloads)
 	for r := range s.cluster.workloads {
@@ -203,8 +205,13 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, isRequired: true,
 				exampleObject: &corev1.Pod{}, trim: trimPod,
-				put:    func(s *watchSession, o any) []workloadRef { return s.sessionCache.putPod(o.(*corev1.Pod)) },
-				remove: func(s *watchSession, ns, name string) []workloadRef { return s.sessionCache.removePod(ns, name) },
+				put: func(s *watchSession, o any) []workloadRef {
+					pod := o.(*corev1.Pod)
+					return appendMissing(s.updateClaims(objectName{pod.Namespace, pod.Name}, pod), s.sessionCache.putPod(pod))
+				},
+				remove: func(s *watchSession, ns, name string) []workloadRef {
+					return appendMissing(s.updateClaims(objectName{ns, name}, nil), s.sessionCache.removePod(ns, name))
+				},
 			},
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.apps, resource: "deployments", namespace: ns}, group: "apps",
@@ -498,10 +505,13 @@ func (s *watchSession) publishWorkloads(changed []workloadRef) {
 			s.isPollingCreateError[r] = true
 			s.startCreateErrorPoll(r)
 		}
-		if w, ok := s.cluster.buildWorkload(r); ok {
+		w, isFunction := s.cluster.buildWorkload(r)
+		if isFunction {
 			s.publishedWorkloads[r] = true
 			s.sink.WorkloadChanged(w)
-		} else if s.publishedWorkloads[r] {
+		}
+		s.publishDeletedWorkload(r) // in this order, the sink never lacks a stopping replica
+		if !isFunction && s.publishedWorkloads[r] {
 			delete(s.publishedWorkloads, r)
 			s.sink.WorkloadDeleted(r.key())
 		}

@@ -1,0 +1,63 @@
+package dockeragent
+
+import (
+	"context"
+	"net/netip"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+)
+
+func TestAddressesOnSharedNetworksArePublishedUntilExit(t *testing.T) {
+	t.Parallel()
+	shared := []string{"a", "b"}
+	shop := runningContainerFixture()
+	shop.NetworkSettings.Networks = map[string]*network.EndpointSettings{
+		"a":   {IPAddress: netip.MustParseAddr("10.1.0.5"), GlobalIPv6Address: netip.MustParseAddr("fd00::5")},
+		"b":   {IPAddress: netip.MustParseAddr("10.2.0.5")},
+		"own": {IPAddress: netip.MustParseAddr("10.3.0.5")},
+	}
+	const all = "10.1.0.5 fd00::5 10.2.0.5"
+	for status, want := range map[container.ContainerState]string{
+		container.StateRunning: all, container.StatePaused: all, container.StateRestarting: "", container.StateExited: "",
+	} {
+		shop.State.Status = status
+		w := &workload{containers: map[string]*containerInfo{"shop": newContainerInfo(shop, shared)}}
+		replica := w.replicaToWire(plan.Replica{ID: "shop", Phase: plan.Stopping})
+		if run, _ := runStateOf(shop, shared); replica.Addresses != want || run.Addresses != want {
+			t.Errorf("%s: a replica has %q and a run %q, want %q", status, replica.Addresses, run.Addresses, want)
+		}
+	}
+}
+
+func TestAddressesFollowNetworkChanges(t *testing.T) {
+	env := newEngineEnv(t)
+	docker := env.engine.api()
+	must[client.NetworkCreateResult](t)(docker.NetworkCreate(t.Context(), env.namespace, client.NetworkCreateOptions{}))
+	t.Cleanup(func() {
+		_, _ = docker.NetworkRemove(context.Background(), env.namespace, client.NetworkRemoveOptions{})
+	})
+	id := env.createFunction("web", nil, nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.StartRecorder(t, scaler)
+	hasAddresses := func(n int) func(orchestrator.Workload) bool {
+		return func(w orchestrator.Workload) bool {
+			return hasReadyReplicas(1)(w) && len(w.Replicas[0].Identity.Addresses) == n
+		}
+	}
+	mustWake(t, scaler, "web")
+	recorder.WaitForWorkload(t, "web", "to have an address", hasAddresses(1))
+	must[client.NetworkConnectResult](t)(
+		docker.NetworkConnect(t.Context(), env.namespace, client.NetworkConnectOptions{Container: id}))
+	recorder.WaitForWorkload(t, "web", "to gain an address", hasAddresses(2))
+	must[client.NetworkDisconnectResult](t)(
+		docker.NetworkDisconnect(t.Context(), env.namespace, client.NetworkDisconnectOptions{Container: id}))
+	recorder.WaitForWorkload(t, "web", "to lose an address", hasAddresses(1))
+}

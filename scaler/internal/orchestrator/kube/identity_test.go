@@ -1,0 +1,115 @@
+package kube
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+func deletedAt(when time.Time) func(*corev1.Pod) {
+	return func(p *corev1.Pod) {
+		p.DeletionTimestamp = new(metav1.NewTime(when.Add(30 * time.Second)))
+		p.DeletionGracePeriodSeconds = new(int64(30))
+	}
+}
+
+func TestPodIdentity(t *testing.T) {
+	t.Parallel()
+	type addresses = []orchestrator.OwnAddress
+	stopping := deletedAt(containerStartTime)
+	untilKilled := addresses{{IP: "10.0.0.1", ExpiresAt: containerStartTime.Add(31 * time.Second)}}
+	noIP := func(p *corev1.Pod) { p.Status.PodIP = "" }
+	exited := func(p *corev1.Pod) {
+		p.Status.ContainerStatuses[0].State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{}}
+	}
+	sidecar := func(p *corev1.Pod) { p.Status.InitContainerStatuses = testPod().Status.ContainerStatuses }
+	dualStack := func(p *corev1.Pod) { p.Status.PodIPs = []corev1.PodIP{{IP: "10.0.0.1"}, {IP: "fd00::1"}} }
+	for name, c := range map[string]struct {
+		pod         *corev1.Pod
+		want        addresses
+		wantPending bool
+	}{
+		"without a node":      {pod: testPod(noIP, func(p *corev1.Pod) { p.Status.Conditions = nil })},
+		"starting":            {pod: testPod(noIP), wantPending: true},
+		"dual-stack":          {pod: testPod(dualStack), want: addresses{{IP: "10.0.0.1"}, {IP: "fd00::1"}}},
+		"about to restart":    {pod: testPod(exited), want: addresses{{IP: "10.0.0.1"}}},
+		"stopping":            {pod: testPod(stopping), want: untilKilled},
+		"only a sidecar runs": {pod: testPod(stopping, exited, sidecar), want: untilKilled},
+		"exited":              {pod: testPod(stopping, exited)},
+		"evicted":             {pod: testPod(func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed })},
+		"on the host network": {pod: testPod(func(p *corev1.Pod) { p.Spec.HostNetwork = true })},
+	} {
+		if _, err := trimPod(c.pod); err != nil {
+			t.Fatal(err)
+		}
+		got := new(addressClaims).identityOf(c.pod)
+		if !reflect.DeepEqual(got.Addresses, c.want) || got.IsPending != c.wantPending {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestAnyPodCanTakeAnAddress(t *testing.T) {
+	t.Parallel()
+	for _, pod := range []*corev1.Pod{testPod(), testPod(deletedAt(time.Now()))} {
+		s := &watchSession{sessionCache: newClusterCache("ns")}
+		web := s.sessionCache.putObject(testDeployment("web", 1, 1, nil))
+		s.sessionCache.putPod(pod)
+		hasAddress := func() bool {
+			w, _ := s.sessionCache.buildWorkload(web[0])
+			return !w.Replicas[0].Identity.IsEmpty()
+		}
+		s.updateClaims(objectName{"ns", pod.Name}, pod)
+		rival := objectName{"other", "shell"}
+		s.updateClaims(rival, &corev1.Pod{})
+		if !hasAddress() {
+			t.Error("it has no address at first")
+		}
+		changed := s.updateClaims(rival, &corev1.Pod{Status: corev1.PodStatus{PodIP: pod.Status.PodIP}})
+		s.updateClaims(objectName{"ns", pod.Name}, pod) // repeating an old address does not claim it
+		if hasAddress() || !reflect.DeepEqual(changed, web) {
+			t.Errorf("it keeps another pod's address; changed: %v", changed)
+		}
+		s.updateClaims(rival, nil)
+		if hasAddress() != (pod.DeletionTimestamp == nil) {
+			t.Errorf("deleted at %v: has its address again: %v", pod.DeletionTimestamp, hasAddress())
+		}
+		s.updateClaims(objectName{"ns", pod.Name}, nil)
+		if claims := s.sessionCache.claims; len(claims.pods)+len(claims.byIP) > 0 {
+			t.Error("claims outlive their pods")
+		}
+	}
+}
+
+func TestPodsOutliveTheirDeletedWorkload(t *testing.T) {
+	t.Parallel()
+	cluster := newClusterCache("ns")
+	web := cluster.putObject(testDeployment("web", 1, 1, nil))[0]
+	cluster.putPod(testPod())
+	now := time.Now()
+	cluster.removeObject(web)
+	orphanedAt := cluster.deletedFunctions[web].orphanedAt
+	for name, c := range map[string]struct {
+		pod  *corev1.Pod
+		want time.Time
+	}{
+		"orphaned":                   {testPod(), orphanedAt},
+		"deleted with its workload":  {testPod(deletedAt(now)), now.Add(31 * time.Second)},
+		"orphaned and later deleted": {testPod(deletedAt(now.Add(time.Hour))), orphanedAt},
+	} {
+		cluster.putPod(c.pod)
+		w, _ := cluster.updateDeletedWorkload(web)
+		if got := w.Replicas[0].Identity.Addresses[0].ExpiresAt; !got.Equal(c.want) {
+			t.Errorf("%s: expires at %v, want %v", name, got, c.want)
+		}
+	}
+	cluster.removePod("ns", testPod().Name)
+	if w, ok := cluster.updateDeletedWorkload(web); !ok || len(w.Replicas)+len(cluster.deletedFunctions) > 0 {
+		t.Errorf("after the last pod: %+v, %v", w, ok)
+	}
+}

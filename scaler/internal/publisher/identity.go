@@ -1,0 +1,59 @@
+package publisher
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// BuildIdentity converts an identity, which may be nil, to its form in the function table.
+func BuildIdentity(identity *orchestrator.Identity) *wire.Identity {
+	if identity == nil {
+		return nil
+	}
+	built := &wire.Identity{Pending: identity.IsPending}
+	for _, address := range identity.Addresses {
+		own := &wire.OwnAddress{Ip: address.IP}
+		if !address.ExpiresAt.IsZero() {
+			own.ExpiresUnixMs = address.ExpiresAt.UnixMilli()
+		}
+		built.Addresses = append(built.Addresses, own)
+	}
+	return built
+}
+
+// SetDeletedFunctions updates the records that keep the stopping replicas of deleted functions internal, and returns
+// those that changed. before is the previous snapshot, or nil. The records are named like those of jobs, from which
+// edges of every release take only the addresses.
+func (p *Publisher) SetDeletedFunctions(now time.Time, before, after *workload.Snapshot) []*wire.FunctionRecord {
+	var records []*wire.FunctionRecord
+	for key, f := range after.Deleted {
+		spec := function.Default()
+		spec.DefaultTrust = f.Spec.DefaultTrust
+		record := &wire.FunctionRecord{
+			Name: job.FunctionKeyPrefix + key, Namespace: f.Namespace, Kind: f.Kind, Specification: function.Encode(spec),
+		}
+		for i := range f.Replicas {
+			record.Replicas = append(record.Replicas, BuildReplica(&spec, &f.Replicas[i]))
+		}
+		if record, changed := p.Set(record); changed {
+			records = append(records, record)
+		}
+	}
+	if before == nil {
+		return records
+	}
+	for key := range before.Deleted {
+		if after.Deleted[key] != nil {
+			continue
+		}
+		if record := p.Delete(now, job.FunctionKeyPrefix+key); record != nil {
+			records = append(records, record)
+		}
+	}
+	return records
+}
