@@ -16,11 +16,12 @@ func heapGoal() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// waitForGoal waits until isExpected accepts the heap goal. The goal changes some time after a collection,
-// because gcTuner runs in a runtime cleanup.
+// waitForGoal collects garbage until isExpected accepts the heap goal. One collection is not always enough, because
+// gcTuner runs in a runtime cleanup, and misses a collection that begins before it has rearmed.
 func waitForGoal(t *testing.T, description string, isExpected func(goal, live uint64) bool) {
 	t.Helper()
 	testkit.Eventually(t, 10*time.Second, "the heap goal is "+description, func() bool {
+		runtime.GC()
 		return isExpected(heapGoal(), liveBytes())
 	})
 }
@@ -31,23 +32,19 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	hasMinHeadroom := func(goal, live uint64) bool {
 		return goal-live >= minHeadroomBytes*9/10 && goal-live <= minHeadroomBytes*11/10
 	}
-	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom", hasMinHeadroom)
 
 	largeAllocation := make([]byte, 4*minHeadroomBytes)
-	runtime.GC()
 	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool {
 		return live > 4*minHeadroomBytes && goal < live*9/4
 	})
 	runtime.KeepAlive(largeAllocation)
 
-	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool {
 		return live < minHeadroomBytes && hasMinHeadroom(goal, live)
 	})
 
 	release()
-	runtime.GC()
 	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroomBytes })
 }
 
@@ -56,14 +53,12 @@ func TestOnlyPointersRaiseHeadroomOfLargeHeap(t *testing.T) {
 	defer EnsureHeadroom()()
 	const size = 3 * maxBoostedHeadroomBytes
 	buffer := make([]byte, size)
-	runtime.GC()
 	waitForGoal(t, "the live heap plus maxBoostedHeadroom", func(goal, live uint64) bool {
 		return live > size && goal-live <= maxBoostedHeadroomBytes*12/10
 	})
 	runtime.KeepAlive(buffer)
 
 	pointers := make([]*byte, size/8)
-	runtime.GC()
 	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool { return live > size && goal > live*7/4 })
 	runtime.KeepAlive(pointers)
 }
@@ -73,14 +68,12 @@ func TestOnlyPointersRaiseHeadroomForBuffers(t *testing.T) {
 	defer EnsureHeadroomForBuffers()()
 	const size = 28 << 20
 	pointers := make([]*byte, size/8)
-	runtime.GC()
 	waitForGoal(t, "about three times the live heap", func(goal, live uint64) bool {
 		return live > size && goal > live*5/2
 	})
 	runtime.KeepAlive(pointers)
 
 	buffer := make([]byte, size)
-	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom", func(goal, live uint64) bool {
 		return live > size && goal-live <= minHeadroomBytes*12/10
 	})

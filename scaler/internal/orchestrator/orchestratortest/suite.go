@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // waitTimeout bounds every wait in the suites. It must allow a process, container or pod to start.
@@ -147,6 +148,11 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 		return countReady(w) == 1
 	})
 	options := logquery.Options{TailLines: 10}
+	// A replica can be ready before it has printed its first line.
+	testkit.Eventually(t, 10*time.Second, "the replica has a log", func() bool {
+		err := reader.CopyReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, "", options)
+		return !errors.Is(err, orchestrator.ErrNotFound)
+	})
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
 		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica,
 			options); err != nil {
