@@ -21,11 +21,10 @@ var (
 	portsMu sync.Mutex
 	// The starting point depends on the pid, so that concurrent test binaries search different ports.
 	nextCandidatePort = lowestPort + os.Getpid()%32*250
-	reservedPorts     = map[int]bool{} // ports of the tests that are still running
 )
 
 // ReservePortRange reserves count consecutive ports until the test ends, and returns the first. The ports
-// have no listener and are not reserved by another test in this process.
+// have no listener and are not reserved by another test, in this process or any other.
 func ReservePortRange(t testing.TB, count int) int {
 	t.Helper()
 	portsMu.Lock()
@@ -36,21 +35,19 @@ func ReservePortRange(t testing.TB, count int) int {
 		// 500 ports are left for the smaller range that the same test reserves for its proxies (edges).
 		minPort, portLimit = lowestPort+500, firstEphemeralPort
 	}
-search:
 	for range 30_000 {
 		firstPort := nextCandidatePort
 		if firstPort < minPort || firstPort+count > portLimit {
 			firstPort = minPort
 		}
-		for p := firstPort; p < firstPort+count; p++ {
-			if reservedPorts[p] || !isPortFree(p) {
-				nextCandidatePort = p + 1
-				continue search
-			}
+		locked, unlock := lockPorts(firstPort, count)
+		if locked == count {
+			t.Cleanup(unlock)
+			nextCandidatePort = firstPort + count
+			return firstPort
 		}
-		nextCandidatePort = firstPort + count
-		markPortsReserved(t, firstPort, count)
-		return firstPort
+		unlock()
+		nextCandidatePort = firstPort + locked + 1
 	}
 	t.Fatalf("no %d consecutive free ports", count)
 	return 0
@@ -64,18 +61,25 @@ func isPortFree(port int) bool {
 	return err == nil
 }
 
-// markPortsReserved marks count ports as taken until the test ends. The caller must hold portsMu.
-func markPortsReserved(t testing.TB, firstPort, count int) {
-	for p := firstPort; p < firstPort+count; p++ {
-		reservedPorts[p] = true
-	}
-	t.Cleanup(func() {
-		portsMu.Lock()
-		defer portsMu.Unlock()
-		for p := firstPort; p < firstPort+count; p++ {
-			delete(reservedPorts, p)
+// lockPorts locks up to count consecutive TCP ports, and stops at the first that is locked or in use. The lock of a port
+// is a UDP socket with the same number, which other processes see and which does not outlive this one.
+func lockPorts(firstPort, count int) (locked int, unlock func()) {
+	var locks []*net.UDPConn
+	for ; locked < count; locked++ {
+		lock, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: firstPort + locked})
+		if err != nil {
+			break
 		}
-	})
+		locks = append(locks, lock)
+		if !isPortFree(firstPort + locked) {
+			break
+		}
+	}
+	return locked, func() {
+		for _, lock := range locks {
+			_ = lock.Close()
+		}
+	}
 }
 
 // ExternalAddress returns a non-loopback IPv4 address of this machine, or "" if there is none. SlimFaas
