@@ -1,7 +1,8 @@
 # Linters, generators, and the care of modules. The Makefile of the root includes this file.
 .PHONY: linters vuln tools protobuf docs tidy pins last-release apidiff verify
-golangci = $(root)/bin/tools/golangci-lint run --config $(root)/.golangci.yml ./...
-linters: bin/tools/golangci-lint
+# LINT_PREBUILT=dir uses the golangci-lint in that directory instead of building the pinned version.
+golangci = "$(or $(LINT_PREBUILT),$(CURDIR)/bin/tools)/golangci-lint" run --config $(root)/.golangci.yml ./...
+linters: $(if $(LINT_PREBUILT),,bin/tools/golangci-lint)
 	@cd integration && go run ./docs check
 	@test -z "$$(gofmt -l $(MODULES))" || { gofmt -l $(MODULES); exit 1; }
 	@for m in $(MODULES); do echo "== $$m"; (cd $$m && $(golangci)); done

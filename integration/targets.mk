@@ -19,16 +19,15 @@ race-cache: bin/race/detector # compile the packages and their tests with the ra
 	  >/dev/null
 
 .PHONY: unit unit-plain unit-race
-# Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests run on their
-# own, because their elections are sensitive to load.
+# Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests take longest
+# and start first. With the race detector they run on their own, because their elections are sensitive to load.
 # The linters run go vet.
 unit_flags := -vet=off -ldflags="-s -w" -timeout 5m -parallel 6
 race_skipping_packages = \
   $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.SkipUnderRace' $(addprefix ./,$(MODULES)))))
 unit-plain: # run the unit tests without the race detector
 	@echo "testing the packages"
-	@go test $(unit_flags) -p 3 ./queue/...
-	@go test $(unit_flags) -p 4 ./edge/... ./scaler/... ./deploy/... ./shared/...
+	@go test $(unit_flags) -p 4 ./queue/... ./edge/... ./scaler/... ./deploy/... ./shared/...
 unit: unit-race ## run the unit tests, with the race detector
 	@$(if $(race),go test $(unit_flags) $(race_skipping_packages))
 unit-race: bin/race/detector
@@ -46,19 +45,19 @@ short_packages := ./e2e ./upgrade ./clients
 heavy_e2e_tests := ^Test(Chaos|AcceptedCallsSurviveRepeatedKills|ETagsGrow|LargeBodies|PerCaller)
 integration-plain: build
 	@echo "testing real processes"
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) -skip '$(heavy_e2e_tests)' ./e2e
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(filter-out ./e2e,$(short_packages)) $(quick_packages)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin \
+	  $(processes) -p 2 -skip '$(heavy_e2e_tests)' $(short_packages) $(quick_packages)
 integration-race: build-race
 	@echo "testing real processes"
-	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(short_packages)
+	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) -p 2 $(short_packages)
 integration-short: build integration-race
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(quick_packages) ./manual
 manual: build ## run the examples in README.md and docs/
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./manual
 # A test that waits for one of the CLUSTERS slots already counts against -parallel, so that limit is much higher.
 integration-long: build
-	@cd integration && SLIMFAAS_BIN=$(root)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./install ./servers
+	@cd integration && SLIMFAAS_BIN=$(root)/bin CLUSTERS=$(or $(CLUSTERS),4) \
+	  $(processes) -p 2 -parallel 128 ./faults ./install ./servers
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) -run '$(heavy_e2e_tests)' ./e2e
 integration: build-race ## run the short and long tests with the race detector; CLUSTERS=n runs n stacks at once
 	@echo "testing real processes"

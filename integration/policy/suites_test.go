@@ -32,10 +32,9 @@ const (
 var suites = []suite{
 	{"test", "test", workspaceDirs, "", "", "./edge/... ./scaler/... ./deploy/... ./shared/..."},
 	{"integration-race", "race", `^integration/(e2e|upgrade|clients)$`, "", "", ":= ./e2e ./upgrade ./clients"},
-	{"test", "test", quickDirs, "", "", "$(short_packages)) $(quick_packages)"},
+	{"test", "test", quickDirs, "", "", "$(short_packages) $(quick_packages)"},
 	{"manual", "manual", `^integration/manual$`, "", "", "$(processes) ./manual"},
-	{"test-long", "faults", `^integration/faults$`, "", "", "-parallel 128 ./faults"},
-	{"test-long", "faults", `^integration/(install|servers)$`, "", "", "$(processes) ./install ./servers"},
+	{"test-long", "faults", `^integration/(faults|install|servers)$`, "", "", "./faults ./install ./servers"},
 	{"slow", "slow", `^integration/(clients|e2e|openapi)$`, slowTests, "", "slow_tests := " + slowTests},
 	{"transparency", "transparency", `^integration/transparency$`, "", "", "./transparency"},
 	{"transparency-full", "transparency", `^integration/transparency$`, "", "", "transparency-full: export"},
