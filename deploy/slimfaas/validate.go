@@ -41,6 +41,7 @@ The exit status is 0 if all files are valid, otherwise 2.`,
 			// A Kubernetes Service in one file may send traffic directly to a function in another, bypassing
 			// SlimFaas, so check every pair.
 			for i, report := range reports {
+				printFindings(c, files[i], report.UnusedAllowFromWarnings(reports))
 				for _, other := range reports {
 					if other != report {
 						printFindings(c, files[i], report.ServiceBypassWarnings(other))

@@ -18,7 +18,7 @@ var purePackages = []string{
 	"queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/plan",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
-	"shared/typed",
+	"shared/internal/spelling", "shared/typed",
 }
 
 // impureImports are the standard packages that a pure package must not import.

@@ -52,9 +52,9 @@ const (
 	AnnotationMaxBodySize      = "SlimFaas/MaxBodySize"
 	AnnotationSessionAffinity  = "SlimFaas/SessionAffinity"
 	AnnotationCallerIdle       = "SlimFaas/CallerIdleTimeout"
+	AnnotationCorsAllowOrigin  = "SlimFaas/CorsAllowOrigin"
 	// Extensions for `slimfaas up`.
-	AnnotationOwnHosts        = "SlimFaas/OwnHosts"
-	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
+	AnnotationOwnHosts = "SlimFaas/OwnHosts"
 	// Extensions for Kubernetes.
 	AnnotationAllowVolumeDeletion = "SlimFaas/AllowVolumeDeletion"
 	// Extensions for Docker, which have no field in Specification. SleepMode "pause" freezes an idle
@@ -106,7 +106,7 @@ func IsFunction(annotations map[string]string) bool {
 }
 
 // DiagnoseFunctionAnnotation explains why the annotations do not declare a function although they seem meant
-// to: SlimFaas/Function has an invalid value or the wrong case. Otherwise it returns "".
+// to: SlimFaas/Function has an invalid value, or the wrong case or separator. Otherwise it returns "".
 func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 	if text, present := annotations[AnnotationFunction]; present {
 		if _, valid := typed.Bool(text); valid {
@@ -115,7 +115,7 @@ func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 		return fmt.Sprintf(`%s=%q must be "true" or "false"`, AnnotationFunction, truncate(text))
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
-		if strings.EqualFold(key, AnnotationFunction) {
+		if IsSlimFaasKey(key) && foldKey(key) == foldKey(AnnotationFunction) {
 			return key + " must be spelled " + AnnotationFunction
 		}
 	}
@@ -124,8 +124,8 @@ func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 
 // Parse parses the annotations of the named function and reports all problems at once. The specification is
 // usable even with problems: an invalid value is replaced by its default, except that visibility falls back
-// to Private and trust to Untrusted, so that a typo never grants access. Unknown keys are ignored; see
-// Warnings.
+// to Private and trust to Untrusted, so that a typo never grants access. For the same reason, a near miss of
+// an access annotation restricts the function. Other unknown keys are ignored; see Warnings.
 func Parse(name string, annotations map[string]string) (Specification, Problems) {
 	var diag diagnostics
 	spec := parseSpecification(name, annotations, &diag)
@@ -136,23 +136,11 @@ func Parse(name string, annotations map[string]string) (Specification, Problems)
 // removed key or an unknown key or field, for which it suggests the closest match.
 func Warnings(name string, annotations map[string]string) []string {
 	var diag diagnostics
+	// Restrictions come first, because the number of warnings is limited and some views show only one.
+	ignoredKeys := annotationSet{annotations, &diag}.warnAboutRestrictingKeys()
 	parseSpecification(name, annotations, &diag)
-	for _, key := range slices.Sorted(maps.Keys(annotations)) {
-		switch {
-		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
-		case slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key):
-		case key == AnnotationTargetFunction:
-			diag.addWarning("%s is ignored here: it belongs on the Kubernetes Service that leads to the function", key)
-		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
-			diag.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
-				key, AnnotationDefaultTrust)
-		default:
-			if suggestion := typed.ClosestMatch(key, functionKeys); suggestion != "" {
-				diag.addWarning("unknown annotation %s is ignored; did you mean %s?", truncate(key), suggestion)
-			} else {
-				diag.addWarning("unknown annotation %s is ignored", truncate(key))
-			}
-		}
+	for _, key := range ignoredKeys {
+		diag.warnAboutIgnoredKey(key)
 	}
 	return diag.warnings
 }
@@ -178,9 +166,8 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.NumberParallelRequestPerPodSync = reader.whole(AnnotationNumberParallelRequestPerPodSync, 0, atLeast(0, ""))
 	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = reader.boolean(AnnotationReplicasStartAsSoonAsOne, false)
 	spec.DependsOn = reader.stringList(AnnotationDependsOn)
-	spec.DefaultVisibility = Visibility(reader.word(AnnotationDefaultVisibility, int(Public), int(Private),
-		"Public", "Private"))
-	spec.DefaultTrust = Trust(reader.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
+	spec.DefaultVisibility = reader.readDefaultVisibility()
+	spec.DefaultTrust = reader.readDefaultTrust()
 	spec.SubscribeEvents = reader.readSubscriptions(spec.DefaultVisibility)
 	var allRulesUnderstood bool
 	spec.PathsStartWithVisibility, allRulesUnderstood = reader.pathRules()
@@ -235,6 +222,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.WakeOnDeploy = reader.boolean(AnnotationWakeOnDeploy, false)
 	spec.AllowVolumeDeletion = reader.boolean(AnnotationAllowVolumeDeletion, false)
 	spec.RequireKey, spec.KeyHolders = reader.readRequireKey()
+	reader.failClosedOnMistypedKeys(&spec)
 	reader.dropRefusedPorts(&spec)
 	if text, ok := reader.text(AnnotationConfiguration); ok {
 		spec.Configuration, spec.SyncTimeoutIsGiven = readConfiguration(text, diag)
@@ -252,6 +240,14 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	}
 	spec.Group = reader.readGroup(&spec)
 	return spec
+}
+
+func (a annotationSet) readDefaultVisibility() Visibility {
+	return Visibility(a.word(AnnotationDefaultVisibility, int(Public), int(Private), "Public", "Private"))
+}
+
+func (a annotationSet) readDefaultTrust() Trust {
+	return Trust(a.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
 }
 
 // ValidName reports whether name is a valid function name: ^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$.

@@ -282,7 +282,7 @@ func TestWarnings(t *testing.T) {
 		{"SlimFaas/\x1b[31mQuite\u202eNew", "", `SlimFaas/\x1b[31mQuite\u202eNew is ignored`},
 		{"SlimFaas/ExcludeDeploymentsFromVisibilityPrivate", "a,b", "put SlimFaas/DefaultTrust: Untrusted"},
 		{"SlimFaas/PublishedPorts", "[]", ""},
-		{"SlimFaasOther", "", ""},
+		{"SlimFaasOther", "", "SlimFaasOther is ignored"},
 		{"SlimFaas/DependsOn", `[a,b]`, "not a JSON array"},
 		{"SlimFaas/RequireKey", "no", "set it to false"},
 		{"SlimFaas/DefaultVisibility", "Privat", "treated as Private: expected Public or Private"},

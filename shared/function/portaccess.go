@@ -68,3 +68,16 @@ func (s *Specification) ForEdges() Specification {
 	}
 	return published
 }
+
+// UnusedAllowFromWarning returns a warning if the annotations have SlimFaas/TcpAllowFrom but no TCP port, and
+// otherwise "". Warnings omits it, because it does not apply if a Kubernetes Service gives the function a TCP port.
+func UnusedAllowFromWarning(annotations map[string]string) string {
+	a := annotationSet{annotations, &diagnostics{}}
+	var spec Specification
+	a.readTCPAllowFrom(&spec) // an invalid list, which Parse reports, leaves no options
+	if len(spec.TCPOptions) == 0 || slices.ContainsFunc(a.stringList(AnnotationListen), mayBeTCPPort) {
+		return ""
+	}
+	return AnnotationTCPAllowFrom + " has no effect: the function has no TCP port, and the list does not restrict HTTP; " +
+		"write the port as in " + AnnotationListen + ": 5432/tcp, or set " + AnnotationDefaultVisibility + ": Private"
+}

@@ -74,7 +74,8 @@ type Specification struct {
 	TCPOnly bool `json:"TCPOnly,omitempty"`
 	// OwnHosts (extension) are the host names under which the edge itself may be addressed for this
 	// function's routes, and CorsAllowOrigin (extension) lists the origins that may call them from a browser.
-	// They replace the edge's settings of the same names. Only an edge with EDGE_STRICT_ORIGINS reads them.
+	// With EDGE_STRICT_ORIGINS, they replace the edge's settings of the same names. Without it, OwnHosts is
+	// ignored, and CorsAllowOrigin narrows the edge's setting.
 	OwnHosts        []string `json:"OwnHosts,omitempty"`
 	CorsAllowOrigin string   `json:"CorsAllowOrigin,omitempty"`
 	// PreserveHost (extension) forwards the caller's Host header instead of the replica's address for

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -30,7 +31,7 @@ var (
 func Warnings(annotations map[string]string) []string {
 	var warnings []string
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
-		if !strings.HasPrefix(strings.ToLower(key), "slimfaas/") || slices.Contains(annotationKeys, key) ||
+		if !function.IsSlimFaasKey(key) || slices.Contains(annotationKeys, key) ||
 			slices.Contains(keysReadElsewhere, key) {
 			continue
 		}

@@ -22,6 +22,12 @@ func (f Function) HasHTTPPort() bool {
 	return slices.ContainsFunc(f.Spec.Listen, func(p function.ListenPort) bool { return !p.TCP })
 }
 
+// AcceptsHTTPPort reports whether WithHTTPPort may be used. It would expose a function that has only TCP ports, or
+// that is closed because SlimFaas/Listen is mistyped.
+func (f Function) AcceptsHTTPPort() bool {
+	return !f.Spec.TCPOnly && !function.IsMistyped(f.Annotations, function.AnnotationListen)
+}
+
 // WithHTTPPort returns f with an HTTP port added to SlimFaas/Listen, unless that lists the port already.
 func (f Function) WithHTTPPort(port int) Function {
 	if f.HasEdgePort(port) {

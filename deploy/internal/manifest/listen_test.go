@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -32,5 +33,23 @@ func TestFunctionWithOnlyTCPPortsGetsNoHostNameOrShutdownHook(t *testing.T) {
 	}
 	if f := m.Functions[0].WithHost(); !f.Spec.TCPOnly || len(f.Spec.Hosts) > 0 || f.Shutdown.Path != "" {
 		t.Errorf("got %+v", f)
+	}
+}
+
+func TestMistypedListenIsReportedAndGetsNoHTTPPort(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("/m.yaml", []byte(`functions: {db: {command: x, annotations: {
+  slimfaas.listen: "${DB}", slimfaas.function: "true", SlimFaas/TcpAllowFrom: internal}}}`), Variables{"DB": "5432/tcp"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m.Functions[0].AcceptsHTTPPort() {
+		t.Error("an automatic port would set SlimFaas/Listen, and so open the function")
+	}
+	warnings := fmt.Sprint(m.Warnings)
+	for _, want := range []string{"closed to external callers", "slimfaas.function is ignored", "has no TCP port"} {
+		if !strings.Contains(warnings, want) {
+			t.Errorf("warnings %s, want %q", warnings, want)
+		}
 	}
 }

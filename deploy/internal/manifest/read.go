@@ -217,7 +217,8 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		!function.IsFunction(out.Annotations) {
 		b.addProblem(annotationNode, keyPath+".annotations.SlimFaas/Function", `must be "true", found %s`,
 			annotationNode.displayValue())
-	} else if diagnosis := function.DiagnoseFunctionAnnotation(out.Annotations); annotationNode == nil && diagnosis != "" {
+	} else if diagnosis := function.DiagnoseFunctionAnnotation(out.Annotations); annotationNode == nil &&
+		hasKeyInAnyCase(out.Annotations, function.AnnotationFunction) {
 		b.addProblem(n, keyPath+".annotations", "%s", diagnosis)
 	} else if annotationNode == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
@@ -225,6 +226,9 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	// The function is also served under the host name NAME.localhost, so that name is included in the check.
 	for _, text := range function.Warnings(f.key,
 		annotationsWithLocalhostName(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
+		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
+	}
+	if text := function.UnusedAllowFromWarning(out.Annotations); text != "" {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
@@ -252,11 +256,22 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	m.Functions = append(m.Functions, out)
 }
 
+func hasKeyInAnyCase(annotations map[string]string, key string) bool {
+	for name := range annotations {
+		if strings.EqualFold(name, key) {
+			return true
+		}
+	}
+	return false
+}
+
 // withoutSecrets returns the annotations except those whose value came from a variable, so that no warning
-// can reveal a secret.
+// can reveal a secret. Unknown keys stay, because their warnings never show the value.
 func withoutSecrets(n *node, annotations map[string]string) map[string]string {
 	public := maps.Clone(annotations)
-	maps.DeleteFunc(public, func(name, _ string) bool { return n.get(name) != nil && n.get(name).isSecret })
+	maps.DeleteFunc(public, func(name, _ string) bool {
+		return n.get(name) != nil && n.get(name).isSecret && !function.IsUnknownKey(name)
+	})
 	return public
 }
 

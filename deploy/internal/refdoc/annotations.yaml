@@ -11,7 +11,8 @@ intro: |
   | `slimfaas up` | `annotations` of the function in the [manifest](manifest.md) |
 
   An invalid value affects only its own function, which is then shown as `Broken`. An unknown annotation causes a warning
-  that names the closest match. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
+  that names the closest match, and a [mistyped access annotation](../operations/security.md#mistyped-annotations) closes
+  the function. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
 
   Sections: [basics](#basics), [sleeping and waking](#sleeping-and-waking), [readiness](#readiness),
   [timeouts, retries and limits](#timeouts-retries-and-limits), [autoscaling](#autoscaling), [routing](#routing),

@@ -72,7 +72,7 @@ func (s *stack) reserveEdgePorts(functions []manifest.Function, requiredPort int
 	remembered := readAutomaticPorts(path)
 	maps.DeleteFunc(remembered, func(name string, _ int) bool { return !s.clients.isFunctionName(name) })
 	for i, f := range functions {
-		if f.Spec.TCPOnly || f.HasHTTPPort() || len(f.Spec.Listen) == function.MaxListenPorts {
+		if !f.AcceptsHTTPPort() || f.HasHTTPPort() || len(f.Spec.Listen) == function.MaxListenPorts {
 			continue
 		}
 		port := chooseAutomaticPort(f.Name, remembered, func(port int) bool {

@@ -347,7 +347,7 @@ func (w *workload) annotations() map[string]string {
 	annotations := map[string]string{}
 	if primary := w.primaryContainer(); primary != nil {
 		for name, value := range primary.labels {
-			if strings.HasPrefix(strings.ToLower(name), "slimfaas/") {
+			if function.IsSlimFaasKey(name) {
 				annotations[name] = value
 			}
 		}

@@ -117,3 +117,17 @@ func (p Port) Warning(reason string) string {
 	}
 	return function.IgnoredPortWarning(p.ListenPort, reason)
 }
+
+// warnAboutUnusedAllowLists adds a warning to each function that has SlimFaas/TcpAllowFrom but claims no TCP port.
+func warnAboutUnusedAllowLists(functions map[string]*Function) {
+	for name, f := range functions {
+		if len(f.Spec.TCPOptions) == 0 || slices.ContainsFunc(f.claimedPorts(), func(p Port) bool { return p.TCP }) {
+			continue
+		}
+		if warning := function.UnusedAllowFromWarning(f.Annotations); warning != "" {
+			updated := *f
+			updated.Warnings = append(slices.Clip(f.Warnings), warning)
+			functions[name] = &updated
+		}
+	}
+}

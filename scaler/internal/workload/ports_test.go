@@ -43,6 +43,12 @@ func TestPortRefusals(t *testing.T) {
 	}{
 		{workload{Annotations: annotations{listen: "80,5432/tcp"}, ServicePorts: services(service(21000, 80, false))},
 			[]int{80, 5432, 21000}, ""},
+		{workload{Annotations: annotations{listen: "80", function.AnnotationTCPAllowFrom: "10.0.0.0/8"}},
+			[]int{80}, "TcpAllowFrom has no effect"},
+		{workload{
+			Annotations:  annotations{function.AnnotationTCPAllowFrom: "10.0.0.0/8"},
+			ServicePorts: services(service(21000, 22, true)),
+		}, []int{21000}, ""},
 		{workload{Annotations: annotations{listen: "80,21999"}}, []int{80}, "SCALER_SERVICE_PORTS reserves 21000-21999"},
 		{workload{ServicePorts: services(service(80, 80, false))}, nil, "not in SCALER_SERVICE_PORTS"},
 		{workload{ServicePorts: services(service(21000, 80, false), service(21000, 81, false))},

@@ -201,6 +201,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	snapshot.qualifyDependencies()
 	snapshot.checkGroups()
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
+	warnAboutUnusedAllowLists(snapshot.Functions)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
 	return snapshot
 }

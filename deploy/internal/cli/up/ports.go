@@ -16,7 +16,7 @@ func (o *options) applyPortFlag(m *manifest.Manifest) error {
 	}
 	var candidates []*manifest.Function
 	for i := range m.Functions {
-		if !m.Functions[i].Spec.TCPOnly {
+		if m.Functions[i].AcceptsHTTPPort() {
 			candidates = append(candidates, &m.Functions[i])
 		}
 	}

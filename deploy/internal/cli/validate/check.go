@@ -41,6 +41,7 @@ type Report struct {
 	JobCount      int
 	Findings      []Finding
 
+	isCompose      bool            // the current document is a Compose file
 	functionNames  map[string]bool // names of the objects that are annotated as functions
 	functionByPort map[int]string  // the first function that claims each port of SlimFaas/Listen
 	declarations   []declaration   // in the order of the file
@@ -53,6 +54,8 @@ type Report struct {
 	// directly, bypassing SlimFaas.
 	functionWorkloads []workload
 	services          []service
+	// tcpTargets are the functions to which the file's Services give a TCP port.
+	tcpTargets []metadata
 }
 
 // HasErrors reports whether any finding is an error rather than a warning.
@@ -100,8 +103,10 @@ func CheckFile(content []byte) (*Report, error) {
 			r.FileKind = "Helm chart values"
 			r.checkHelmValues(root)
 		default:
+			services := mappingValue(root, "services")
+			r.isCompose = services != nil
 			r.checkNestedAnnotations(root, "")
-			if services := mappingValue(root, "services"); services != nil {
+			if r.isCompose {
 				r.FileKind = "a Compose file"
 				r.checkComposeDependsOn(services)
 				r.checkComposeAliases(services)
@@ -155,7 +160,7 @@ func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		switch key, value := n.Content[i].Value, n.Content[i+1]; {
 		case key == "annotations" || key == "labels":
-			r.checkAnnotations(value, cmp.Or(name, "function"))
+			r.checkAnnotations(value, cmp.Or(name, "function"), key == "labels" && !r.isCompose)
 		case key == "services" && value.Kind == yaml.MappingNode: // the services of a Compose file
 			for i := 0; i+1 < len(value.Content); i += 2 {
 				r.checkNestedAnnotations(value.Content[i+1], value.Content[i].Value)
@@ -167,15 +172,18 @@ func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 }
 
 // checkAnnotations checks the annotations of one object, given as a mapping or, as in Compose, a list of
-// name=value.
-func (r *Report) checkAnnotations(n *yaml.Node, name string) {
+// name=value. SlimFaas does not read Kubernetes labels, so one such as slimfaas-tier is no mistake there.
+func (r *Report) checkAnnotations(n *yaml.Node, name string, areKubernetesLabels bool) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
 	annotations, slimfaasKeyCount := map[string]string{}, 0
 	add := func(key, value string) {
+		if areKubernetesLabels && !strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
+			return
+		}
 		annotations[key] = value
-		if strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
+		if function.IsSlimFaasKey(key) {
 			slimfaasKeyCount++
 		}
 	}
@@ -226,6 +234,9 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	r.declarations = append(r.declarations, declaration{n.Line, strings.ToLower(name), &spec})
 	addFindings(true, problems.Strings()...)
 	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
+	if warning := function.UnusedAllowFromWarning(annotations); warning != "" && r.isCompose {
+		addFindings(false, warning)
+	}
 }
 
 // didYouMean returns a message suffix that suggests the known name closest to a mistyped one, or "" if none

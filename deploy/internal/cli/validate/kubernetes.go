@@ -21,6 +21,7 @@ type workload struct {
 	line            int // where the object starts in its file
 	name, namespace string
 	podLabels       map[string]string
+	annotations     map[string]string
 }
 
 // service is a Kubernetes Service with a selector.
@@ -81,7 +82,7 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 		r.addWarning(spec.Retention.WhenScaled.Line, name, warning)
 	}
 	r.functionWorkloads = append(r.functionWorkloads, workload{
-		n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels,
+		n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels, annotations,
 	})
 }
 

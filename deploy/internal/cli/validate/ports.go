@@ -2,6 +2,7 @@ package validate
 
 import (
 	"fmt"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -38,8 +39,10 @@ func (r *Report) checkServiceForFunction(n *yaml.Node) {
 			ClusterIP string `yaml:"clusterIP"`
 			Selector  map[string]string
 			Ports     []struct {
-				Port     int
-				Protocol string
+				Port        int
+				Protocol    string
+				Name        string
+				AppProtocol string `yaml:"appProtocol"`
 			}
 		}
 	}
@@ -68,6 +71,29 @@ func (r *Report) checkServiceForFunction(n *yaml.Node) {
 		if port.Protocol != "" && port.Protocol != "TCP" {
 			r.addWarning(n.Line, object.Metadata.Name,
 				fmt.Sprintf("the port %d is not served: %s is not supported", port.Port, port.Protocol))
+		} else if !function.IsHTTPServicePort(port.Name, port.AppProtocol) {
+			target := metadata{Name: object.Metadata.Annotations[key], Namespace: object.Metadata.Namespace}
+			r.tcpTargets = append(r.tcpTargets, target)
 		}
 	}
+}
+
+// UnusedAllowFromWarnings returns a warning for each Kubernetes function in r that has SlimFaas/TcpAllowFrom, but
+// gets a TCP port neither from its annotations nor from a Service in any of the reports.
+func (r *Report) UnusedAllowFromWarnings(reports []*Report) (findings []Finding) {
+	for _, w := range r.functionWorkloads {
+		warning := function.UnusedAllowFromWarning(w.annotations)
+		if warning != "" && !slices.ContainsFunc(reports, w.getsTCPPortFrom) {
+			findings = append(findings, Finding{
+				Line: w.line, Name: w.name, Text: warning + " (if a Service gives it a TCP port, pass that file too)",
+			})
+		}
+	}
+	return findings
+}
+
+func (w workload) getsTCPPortFrom(r *Report) bool {
+	return slices.ContainsFunc(r.tcpTargets, func(target metadata) bool {
+		return target.Name == w.name && (target.Namespace == "" || w.namespace == "" || target.Namespace == w.namespace)
+	})
 }

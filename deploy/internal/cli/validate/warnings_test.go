@@ -92,3 +92,36 @@ func TestServiceInAnotherFileIsFound(t *testing.T) {
 		t.Errorf("findings %v, want one", found)
 	}
 }
+
+func TestIneffectiveAccessKeysAreReported(t *testing.T) {
+	t.Parallel()
+	const closed, unused = "closed to external callers", "TcpAllowFrom has no effect"
+	const compose = "services: {db: {labels: [SlimFaas/Function=true, %q]}}"
+	const service = "{apiVersion: v1, kind: Service, metadata: {name: db, annotations: {SlimFaas/TargetFunction: db}}, " +
+		"spec: {ports: [{port: 80, name: %s}]}}"
+	allowList := workloadManifest("apps/v1", "Deployment", "SlimFaas/TcpAllowFrom: internal", "")
+	for _, c := range []struct{ file, otherFile, want string }{
+		{fmt.Sprintf(compose, "slimfaas.requirekey=true"), "", closed},
+		{fmt.Sprintf(compose, "SlimFaas/DefaultVisibility: Private"), "", closed},
+		{fmt.Sprintf(compose, "SlimFaas/TcpAllowFrom=internal"), "", unused},
+		{"services: {db: {labels: [slimfaas.function=true]}}", "", "must be spelled SlimFaas/Function"},
+		{"services: {db: {labels: [SlimFaas/Job=true, slimfaas.schedules=x]}}", "", "slimfaas.schedules"},
+		{workloadManifest("apps/v1", "Deployment", "slimfaas.visibility: Private", ""), "", closed},
+		{"{apiVersion: v1, kind: Pod, metadata: {name: db, labels: {slimfaas-tier: data}}}", "", ""},
+		{allowList, fmt.Sprintf(service, "http"), unused},
+		{allowList, fmt.Sprintf(service, "redis"), ""},
+	} {
+		var reports []*Report
+		for _, file := range []string{c.file, c.otherFile} {
+			report, err := CheckFile([]byte(file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			reports = append(reports, report)
+		}
+		found := append(reports[0].UnusedAllowFromWarnings(reports), reports[0].Findings...)
+		if !strings.Contains(fmt.Sprint(found), c.want) || (c.want == "" && len(found) > 0) || reports[0].HasErrors() {
+			t.Errorf("%s: findings %v, want the warning %q", c.file, found, c.want)
+		}
+	}
+}

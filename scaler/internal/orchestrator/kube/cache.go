@@ -165,7 +165,7 @@ func relevantAnnotations(objectAnnotations, templateAnnotations map[string]strin
 	merged := map[string]string{}
 	for _, annotations := range []map[string]string{objectAnnotations, templateAnnotations} {
 		for key, value := range annotations {
-			if strings.HasPrefix(key, "SlimFaas/") || strings.HasPrefix(key, "prometheus.io/") {
+			if function.IsSlimFaasKey(key) || strings.HasPrefix(key, "prometheus.io/") {
 				merged[key] = value
 			}
 		}

@@ -67,13 +67,11 @@ func serviceRefusal(spec *corev1.ServiceSpec) string {
 	return ""
 }
 
-// isHTTPPort reports whether a Service port carries HTTP/1.1 without TLS. appProtocol takes precedence over the
-// port's name.
 func isHTTPPort(p *corev1.ServicePort) bool {
-	if p.AppProtocol != nil && *p.AppProtocol != "" {
-		return strings.EqualFold(*p.AppProtocol, "http") || *p.AppProtocol == "kubernetes.io/ws"
+	if p.AppProtocol == nil {
+		return function.IsHTTPServicePort(p.Name, "")
 	}
-	return p.Name == "http" || p.Name == "web" || strings.HasPrefix(p.Name, "http-")
+	return function.IsHTTPServicePort(p.Name, *p.AppProtocol)
 }
 
 func isTCPPort(p *corev1.ServicePort) bool { return tcpPortNumber(p.Protocol, p.Port) != 0 }
