@@ -80,7 +80,7 @@ var allowances = []allowance{
 	},
 	{
 		difference: "A response without CORS headers gains `Access-Control-Allow-Origin`.",
-		reason:     "`EDGE_CORS_ALLOW_ORIGIN` applies unless the function has its own policy.",
+		reason:     "`EDGE_CORS_ALLOW_ORIGIN` applies unless the function has its own policy; on ports, only if set.",
 		pattern:    `^response field access-control-allow-origin: "" -> "\*"$`,
 	},
 	{

@@ -459,10 +459,12 @@ sections:
           functions, jobs or data. An invalid value means `Untrusted`.
       - name: SlimFaas/CorsAllowOrigin
         type: list of origins
-        unset: "`EDGE_CORS_ALLOW_ORIGIN` in the environment of `slimfaas up`, and otherwise none"
+        unset: "`EDGE_CORS_ALLOW_ORIGIN`"
         example: http://localhost:5173
-        platforms: "`slimfaas up`"
-        description: The origins whose web pages may call the function. `*` allows all.
+        description: >-
+          The origins for which SlimFaas adds [CORS headers](../guides/routing.md#allow-requests-from-other-origins-cors) if
+          the function sends none. `*` allows all, and `none` leaves CORS to the function. Outside `slimfaas up`,
+          `EDGE_CORS_ALLOW_ORIGIN` must allow the origin too.
       - name: SlimFaas/OwnHosts
         type: list of host names
         unset: "`EDGE_OWN_HOSTS` in the environment of `slimfaas up`, and otherwise none"

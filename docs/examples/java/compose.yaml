@@ -8,6 +8,7 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: tomcat.localhost
+      SlimFaas/CorsAllowOrigin: none
     networks: [slimfaas]
 
 networks:

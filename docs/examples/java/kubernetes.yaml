@@ -12,6 +12,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: app.example.com
+        SlimFaas/CorsAllowOrigin: none
     spec:
       containers:
         - name: tomcat

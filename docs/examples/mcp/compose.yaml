@@ -11,6 +11,7 @@ services:
       SlimFaas/ReplicasAtStart: "2"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
+      SlimFaas/CorsAllowOrigin: none
       SlimFaas/SessionAffinity: header:Mcp-Session-Id
       SlimFaas/NoWakePaths: GET:/mcp
     networks: [slimfaas]

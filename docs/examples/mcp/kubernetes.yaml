@@ -12,6 +12,7 @@ spec:
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
+        SlimFaas/CorsAllowOrigin: none
         SlimFaas/SessionAffinity: header:Mcp-Session-Id
         SlimFaas/NoWakePaths: GET:/mcp # a client that only listens for events does not wake it
     spec:

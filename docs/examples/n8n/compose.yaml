@@ -30,6 +30,7 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
+      SlimFaas/CorsAllowOrigin: none
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /rest/push,/healthz
     networks: [slimfaas]

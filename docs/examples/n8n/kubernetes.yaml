@@ -54,6 +54,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: n8n.example.com
+        SlimFaas/CorsAllowOrigin: none
         SlimFaas/DependsOn: postgres
         SlimFaas/WaitingPage: "true"
         SlimFaas/NoWakePaths: /rest/push,/healthz

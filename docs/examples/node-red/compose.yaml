@@ -9,6 +9,7 @@ services:
       SlimFaas/Health: '{"path": "/", "successThreshold": 3}' # flows start shortly after the editor is served
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: nodered.localhost
+      SlimFaas/CorsAllowOrigin: none
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /comms
     networks: [slimfaas]

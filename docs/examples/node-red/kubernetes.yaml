@@ -17,6 +17,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: nodered.example.com
+        SlimFaas/CorsAllowOrigin: none
         SlimFaas/WaitingPage: "true"
         SlimFaas/NoWakePaths: /comms
     spec:

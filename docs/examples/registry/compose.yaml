@@ -9,6 +9,7 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: reg.localhost
+      SlimFaas/CorsAllowOrigin: none
       SlimFaas/MaxBodySize: 10Gi
     networks: [slimfaas]
 

@@ -17,6 +17,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: reg.example.com
+        SlimFaas/CorsAllowOrigin: none
         SlimFaas/MaxBodySize: 10Gi # per image layer
     spec:
       containers:

@@ -19,6 +19,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/Host: wp.localhost
+      SlimFaas/CorsAllowOrigin: none
       SlimFaas/DependsOn: mariadb
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
     networks: [slimfaas]

@@ -54,6 +54,7 @@ spec:
       annotations:
         SlimFaas/Function: "true"
         SlimFaas/Host: wp.example.com
+        SlimFaas/CorsAllowOrigin: none
         SlimFaas/DependsOn: mariadb
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
     spec:

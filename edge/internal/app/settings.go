@@ -68,7 +68,7 @@ type Access struct {
 	// MaxKeylessDelay is the longest delay that an external caller without an API key may request for an
 	// async call.
 	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay allowed for external callers without an API key, when EDGE_API_KEYS_FILE is set. 0 applies the general limit of 30 days."`
-	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: * or a comma-separated list. Public data is available to other origins only if this is set explicitly."`
+	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: *, none or a comma-separated list. It applies to public data, functions' ports and routed Services only if it is set explicitly."`
 	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
 
 	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default

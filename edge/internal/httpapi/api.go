@@ -59,7 +59,7 @@ type Options struct {
 	// looks like a browser's.
 	NonBrowserAgents access.NonBrowserAgents
 	// CorsIsDefault is true if the operator has not configured Cors. The default policy allows every origin,
-	// so it is not applied to the /data routes when they are open to external callers.
+	// so it is applied neither to functions' ports nor to the /data routes when they are open to external callers.
 	CorsIsDefault bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.

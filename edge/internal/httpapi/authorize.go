@@ -91,7 +91,7 @@ func (a *API) AwaitAddress(r *http.Request, info *RequestInfo) bool {
 func (a *API) bindFunction(w http.ResponseWriter, r *http.Request, info *RequestInfo, f *replica.Function) {
 	info.Function = f
 	if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-		a.corsPolicyOf(f).AddHeadersForCaches(w.Header())
+		a.corsPolicyOf(f, info).AddHeadersForCaches(w.Header())
 	}
 	if info.OnInternalListener {
 		// Without the sandbox, a page served by the function would share the dashboard's origin, and its

@@ -5,8 +5,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // handleCORS adds the CORS response headers, and returns the writer to use for the response. A preflight
@@ -19,13 +21,16 @@ func (a *API) handleCORS(
 		return w, false
 	}
 	a.awaitFunctionTable(r) // routing by host name needs the function table
-	requestRoute, policy := a.peekRoute(r, info), a.Cors
+	requestRoute := a.peekRoute(r, info)
+	var policy validate.Cors
 	switch {
 	// Only the /data routes have an entry in dataTables.
 	case a.PublicData && dataTables[requestRoute.Family] != 0, a.isPublicStreamAdministration(requestRoute.Family):
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
 		policy = a.strictCors(r, info, requestRoute)
+	default:
+		policy = a.corsPolicyOf(a.functionDecidingCORS(requestRoute), info)
 	}
 	headers, isPreflight := policy.ResponseHeaders(r.Method, r.Header)
 	if requestRoute.Family.ForbidsCrossOrigin() {
@@ -34,6 +39,9 @@ func (a *API) handleCORS(
 	if isPreflight && requestRoute.Family == route.Function && r.ContentLength == 0 {
 		info.IsPreflight = true
 		return &preflightWriter{ResponseWriter: w, fallbackHeaders: headers}, false
+	}
+	if isPreflight && info.portConn != nil && len(headers) == 0 {
+		return w, false // browsers send no body with a preflight, so this is an ordinary request
 	}
 	if isPreflight && a.StrictOrigins && len(headers) == 0 && !requestRoute.Family.ForbidsCrossOrigin() {
 		Refuse(w, validate.OriginNotAllowed())
@@ -46,6 +54,34 @@ func (a *API) handleCORS(
 		w.WriteHeader(http.StatusNoContent)
 	}
 	return w, isPreflight
+}
+
+// corsPolicyOf returns the origins that the edge allows on a function's routes if the function itself allows none.
+// Without StrictOrigins, f may be nil for a route that has no function.
+func (a *API) corsPolicyOf(f *replica.Function, info *RequestInfo) validate.Cors {
+	switch {
+	case a.StrictOrigins:
+		return intersectCors(a.functionsControllingAccess(f))
+	case f != nil && f.Spec().CorsAllowOrigin != "":
+		return a.Cors.Intersect(validate.NewCors(f.Spec().CorsAllowOrigin))
+	case info.portConn != nil && a.CorsIsDefault:
+		// A port stands in for the application, which refuses an origin by omitting the headers.
+		return validate.Cors{}
+	}
+	return a.Cors
+}
+
+// functionDecidingCORS returns the function that a route calls, or nil. It also returns nil for a private path under
+// the function's name, whose 404 must look like that of a function that does not exist.
+func (a *API) functionDecidingCORS(requestRoute route.Route) *replica.Function {
+	if !requestRoute.Family.CallsFunction() {
+		return nil
+	}
+	f, ok := a.FindFunction(requestRoute.Name)
+	if !ok || (!requestRoute.RoutedByHost && f.Spec().PathVisibility(requestRoute.Subpath) != function.Public) {
+		return nil
+	}
+	return f
 }
 
 // peekRoute returns the route of a request that has not been validated yet.

@@ -81,14 +81,6 @@ func (a *API) strictCors(r *http.Request, info *RequestInfo, requestRoute route.
 	return policy
 }
 
-// corsPolicyOf returns the CORS policy for a function's routes.
-func (a *API) corsPolicyOf(f *replica.Function) validate.Cors {
-	if !a.StrictOrigins {
-		return a.Cors
-	}
-	return intersectCors(a.functionsControllingAccess(f))
-}
-
 // intersectCors returns the policy that allows the origins which all the functions allow.
 func intersectCors(functions []*replica.Function) validate.Cors {
 	if len(functions) == 0 {

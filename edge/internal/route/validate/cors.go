@@ -11,8 +11,8 @@ type Cors struct {
 	origins  []string
 }
 
-// NewCors parses "*" or a comma-separated list of origins. Unlike SlimFaas for .NET, it trims spaces around
-// the items.
+// NewCors parses "*", "none" or a comma-separated list of origins. Unlike SlimFaas for .NET, it trims spaces
+// around the items.
 func NewCors(allowedOrigins string) Cors {
 	if strings.TrimSpace(allowedOrigins) == "*" {
 		return Cors{allowAll: true}
@@ -20,7 +20,7 @@ func NewCors(allowedOrigins string) Cors {
 	var c Cors
 	for origin := range strings.SplitSeq(allowedOrigins, ",") {
 		origin = strings.TrimSpace(origin)
-		if origin != "" {
+		if origin != "" && !strings.EqualFold(origin, "none") {
 			c.origins = append(c.origins, strings.TrimSuffix(origin, "/"))
 		}
 	}
