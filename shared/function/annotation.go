@@ -189,6 +189,9 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.Hosts, spec.HostPaths = reader.readHosts()
 	reader.readPorts(&spec)
 	reader.readStreams(&spec)
+	if !allRulesUnderstood {
+		spec.makeSubscriptionsPrivate() // publishers choose the path, and DefaultVisibility does not bind them
+	}
 	spec.OwnHosts = reader.readOwnHosts()
 	spec.CorsAllowOrigin = strings.Join(reader.stringList(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = reader.boolean(AnnotationPreserveHost, false)

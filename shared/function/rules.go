@@ -57,7 +57,7 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 		switch {
 		case !isCertain:
 			allRulesUnderstood = false
-			effect = "every path without a valid rule is made Private"
+			effect = "every path without a valid rule is made Private, as is every subscription"
 		case len(prefixes) > 0:
 			effect = "made Private: " + truncate(strings.Join(prefixes, " "))
 		}

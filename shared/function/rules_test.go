@@ -94,3 +94,15 @@ func FuzzPathRules(f *testing.F) {
 		}
 	})
 }
+
+func TestUnclearRuleMakesSubscriptionsPrivate(t *testing.T) {
+	t.Parallel()
+	spec, _ := function.Parse("shop", map[string]string{
+		function.AnnotationPathsStartWithVisibility: "Private:/*/admin",
+		function.AnnotationSubscribeEvents:          "news", function.AnnotationSubscribeStream: "Public:orders",
+	})
+	if spec.SubscribeEvents[0].Visibility != function.Private ||
+		spec.SubscribeStreams[0].Visibility != function.Private {
+		t.Errorf("subscriptions %v and %v", spec.SubscribeEvents, spec.SubscribeStreams)
+	}
+}

@@ -196,14 +196,18 @@ func (s *Specification) closeToExternalCallers() {
 	if len(s.PathsStartWithVisibility) == 0 {
 		s.PathsStartWithVisibility = nil
 	}
+	s.makeSubscriptionsPrivate()
+	for i := range s.TCPOptions {
+		s.TCPOptions[i].AllowFrom = nil
+	}
+}
+
+func (s *Specification) makeSubscriptionsPrivate() {
 	for i := range s.SubscribeEvents {
 		s.SubscribeEvents[i].Visibility = Private
 	}
 	for i := range s.SubscribeStreams {
 		s.SubscribeStreams[i].Visibility = Private
-	}
-	for i := range s.TCPOptions {
-		s.TCPOptions[i].AllowFrom = nil
 	}
 }
 
