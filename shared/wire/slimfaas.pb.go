@@ -5451,7 +5451,8 @@ type AccessSettings struct {
 	HasTrustedProxies bool                   `protobuf:"varint,5,opt,name=has_trusted_proxies,json=hasTrustedProxies,proto3" json:"has_trusted_proxies,omitempty"`
 	UntrustedProxy    string                 `protobuf:"bytes,6,opt,name=untrusted_proxy,json=untrustedProxy,proto3" json:"untrusted_proxy,omitempty"` // the first untrusted address that sent a forwarding header, if any
 	// relayed_past_rules names the functions whose private path or API key a request has passed because a replica relayed it.
-	RelayedPastRules []string `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
+	RelayedPastRules []string     `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
+	ProxyNames       []*ProxyName `protobuf:"bytes,7,rep,name=proxy_names,json=proxyNames,proto3" json:"proxy_names,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -5535,6 +5536,82 @@ func (x *AccessSettings) GetRelayedPastRules() []string {
 	return nil
 }
 
+func (x *AccessSettings) GetProxyNames() []*ProxyName {
+	if x != nil {
+		return x.ProxyNames
+	}
+	return nil
+}
+
+// ProxyName is a DNS name in EDGE_TRUSTED_PROXIES, as one edge resolves it.
+type ProxyName struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Addresses        []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`                                       // those that are trusted
+	ReplicaAddresses []string               `protobuf:"bytes,3,rep,name=replica_addresses,json=replicaAddresses,proto3" json:"replica_addresses,omitempty"` // those that are not, because a replica or job run has them
+	Error            string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`                                               // why the latest lookup failed
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ProxyName) Reset() {
+	*x = ProxyName{}
+	mi := &file_slimfaas_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProxyName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProxyName) ProtoMessage() {}
+
+func (x *ProxyName) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
+func (*ProxyName) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ProxyName) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ProxyName) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *ProxyName) GetReplicaAddresses() []string {
+	if x != nil {
+		return x.ReplicaAddresses
+	}
+	return nil
+}
+
+func (x *ProxyName) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // ConfigWarnings lists the parts of functions' and jobs' annotations that are ignored, such as misspelt keys.
 type ConfigWarnings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5546,7 +5623,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +5635,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +5648,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5599,7 +5676,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +5688,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +5701,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -5661,7 +5738,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5750,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5763,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -5733,7 +5810,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5745,7 +5822,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5758,7 +5835,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Member) GetName() string {
@@ -5818,7 +5895,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5830,7 +5907,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5843,7 +5920,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 type NodeResponse struct {
@@ -5862,7 +5939,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +5951,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +5964,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -5956,7 +6033,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6045,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6058,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6008,7 +6085,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6097,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6110,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6061,7 +6138,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6073,7 +6150,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6086,7 +6163,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6120,7 +6197,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6209,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6222,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6171,7 +6248,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6260,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6273,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6214,7 +6291,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6226,7 +6303,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6239,7 +6316,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 type BackupRequest struct {
@@ -6250,7 +6327,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6262,7 +6339,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6275,7 +6352,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 type BackupResponse struct {
@@ -6292,7 +6369,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6304,7 +6381,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6317,7 +6394,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6391,7 +6468,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +6480,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +6493,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6477,7 +6554,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6566,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6579,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6523,7 +6600,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6612,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6625,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -6630,7 +6707,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6719,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6732,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -6874,7 +6951,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6886,7 +6963,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6899,7 +6976,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -6949,7 +7026,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6961,7 +7038,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6974,7 +7051,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7064,7 +7141,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7076,7 +7153,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7089,7 +7166,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Replica) GetName() string {
@@ -7222,7 +7299,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7234,7 +7311,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7247,7 +7324,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7276,7 +7353,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7288,7 +7365,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7301,7 +7378,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7329,7 +7406,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7418,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7431,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7384,7 +7461,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7473,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7486,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7466,7 +7543,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7478,7 +7555,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7491,7 +7568,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7559,7 +7636,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7571,7 +7648,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7584,7 +7661,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7605,7 +7682,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7617,7 +7694,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7630,7 +7707,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7665,7 +7742,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7754,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7767,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -7720,7 +7797,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7732,7 +7809,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7745,7 +7822,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -7782,7 +7859,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7794,7 +7871,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7807,7 +7884,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -7853,7 +7930,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7865,7 +7942,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7878,7 +7955,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -7957,7 +8034,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7969,7 +8046,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7982,7 +8059,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8017,7 +8094,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8106,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8119,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8113,7 +8190,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8125,7 +8202,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8138,7 +8215,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8317,7 +8394,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8329,7 +8406,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8342,7 +8419,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8397,7 +8474,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8409,7 +8486,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8422,7 +8499,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8449,7 +8526,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8461,7 +8538,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8474,7 +8551,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8503,7 +8580,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8515,7 +8592,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8528,7 +8605,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -8616,7 +8693,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8628,7 +8705,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8641,7 +8718,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -8683,7 +8760,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8695,7 +8772,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8708,7 +8785,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -8745,7 +8822,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8757,7 +8834,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8770,7 +8847,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Client) GetFunction() string {
@@ -8811,7 +8888,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8823,7 +8900,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8836,7 +8913,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8870,7 +8947,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8882,7 +8959,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8895,7 +8972,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -8963,7 +9040,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8975,7 +9052,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8988,7 +9065,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9088,7 +9165,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9100,7 +9177,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9113,7 +9190,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -9158,7 +9235,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9170,7 +9247,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9183,7 +9260,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9245,7 +9322,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9257,7 +9334,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9270,7 +9347,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9374,7 +9451,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9386,7 +9463,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9399,7 +9476,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9420,7 +9497,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9432,7 +9509,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9445,7 +9522,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9471,7 +9548,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9483,7 +9560,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9496,7 +9573,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9561,7 +9638,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9573,7 +9650,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9586,7 +9663,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9626,7 +9703,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9638,7 +9715,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9651,7 +9728,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9709,7 +9786,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9721,7 +9798,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9734,7 +9811,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9775,7 +9852,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9787,7 +9864,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9800,7 +9877,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9860,7 +9937,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9872,7 +9949,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9885,7 +9962,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -9944,7 +10021,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9956,7 +10033,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9969,7 +10046,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10007,7 +10084,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10019,7 +10096,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10032,7 +10109,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10446,7 +10523,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"DiskStatus\x12!\n" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
-	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xa2\x02\n" +
+	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xdb\x02\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -10456,7 +10533,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fopen_workers\x18\x04 \x01(\bR\vopenWorkers\x12.\n" +
 	"\x13has_trusted_proxies\x18\x05 \x01(\bR\x11hasTrustedProxies\x12'\n" +
 	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x12,\n" +
-	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\"b\n" +
+	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\x127\n" +
+	"\vproxy_names\x18\a \x03(\v2\x16.slimfaas.v1.ProxyNameR\n" +
+	"proxyNames\"\x80\x01\n" +
+	"\tProxyName\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +
+	"\x11replica_addresses\x18\x03 \x03(\tR\x10replicaAddresses\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"b\n" +
 	"\x0eConfigWarnings\x126\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
 	"\aomitted\x18\x02 \x01(\rR\aomitted\"Q\n" +
@@ -10953,7 +11037,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11034,71 +11118,72 @@ var file_slimfaas_proto_goTypes = []any{
 	(*CertificateStatus)(nil),    // 76: slimfaas.v1.CertificateStatus
 	(*DiskStatus)(nil),           // 77: slimfaas.v1.DiskStatus
 	(*AccessSettings)(nil),       // 78: slimfaas.v1.AccessSettings
-	(*ConfigWarnings)(nil),       // 79: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 80: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 81: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 82: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 83: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 84: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 85: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 86: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 87: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 88: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 89: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 90: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 91: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 92: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 93: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 94: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 95: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 96: slimfaas.v1.FunctionRecord
-	(*OperatorStop)(nil),         // 97: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 98: slimfaas.v1.PortGrant
-	(*Replica)(nil),              // 99: slimfaas.v1.Replica
-	(*Identity)(nil),             // 100: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 101: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 102: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 103: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 104: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 105: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 106: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 107: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 108: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 109: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 110: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 111: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 112: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 113: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 114: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 115: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 116: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 117: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 118: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 119: slimfaas.v1.Attempts
-	(*Client)(nil),               // 120: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 121: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 122: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 123: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 124: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 125: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 126: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 127: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 128: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 129: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 130: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 131: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 132: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 133: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 134: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 135: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 136: slimfaas.v1.EventResult
-	nil,                          // 137: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 138: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 139: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 140: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 141: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 142: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 143: slimfaas.v1.ReadFileRequest
+	(*ProxyName)(nil),            // 79: slimfaas.v1.ProxyName
+	(*ConfigWarnings)(nil),       // 80: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 81: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 82: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 83: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 84: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 85: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 86: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 87: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 88: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 89: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 90: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 91: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 92: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 93: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 94: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 95: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 96: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 97: slimfaas.v1.FunctionRecord
+	(*OperatorStop)(nil),         // 98: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 99: slimfaas.v1.PortGrant
+	(*Replica)(nil),              // 100: slimfaas.v1.Replica
+	(*Identity)(nil),             // 101: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 102: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 103: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 104: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 105: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 106: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 107: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 108: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 109: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 110: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 111: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 112: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 113: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 114: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 115: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 116: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 117: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 118: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 119: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 120: slimfaas.v1.Attempts
+	(*Client)(nil),               // 121: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 122: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 123: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 124: slimfaas.v1.DemandReport
+	(*StreamProblem)(nil),        // 125: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 126: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 127: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 128: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 129: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 130: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 131: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 132: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 133: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 134: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 135: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 136: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 137: slimfaas.v1.EventResult
+	nil,                          // 138: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 139: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 140: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 141: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 142: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 143: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 144: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -11115,11 +11200,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	138, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	139, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	139, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	140, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	140, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	141, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -11163,115 +11248,116 @@ var file_slimfaas_proto_depIdxs = []int32{
 	70,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	71,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
 	3,   // 61: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	82,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	83,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	75,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
 	76,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
 	77,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
 	78,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	79,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	81,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	120, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	80,  // 70: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	74,  // 71: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	82,  // 72: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	93,  // 73: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	94,  // 74: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	95,  // 75: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	99,  // 76: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	7,   // 77: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	98,  // 78: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	97,  // 79: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 80: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	103, // 81: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	103, // 82: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	102, // 83: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 84: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 85: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	100, // 86: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	101, // 87: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 88: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	137, // 89: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	95,  // 90: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	95,  // 91: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	104, // 92: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	96,  // 93: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	99,  // 94: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	96,  // 95: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	95,  // 96: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	113, // 97: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	111, // 98: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	112, // 99: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	112, // 100: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	122, // 101: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	121, // 102: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	121, // 103: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	115, // 104: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	114, // 105: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	117, // 106: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	75,  // 107: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	120, // 108: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	95,  // 109: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	126, // 110: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	82,  // 111: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	125, // 112: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	141, // 113: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	124, // 114: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	130, // 115: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	75,  // 116: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	142, // 117: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	134, // 118: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	136, // 119: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	12,  // 120: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	31,  // 121: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	29,  // 122: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	51,  // 123: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	53,  // 124: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	59,  // 125: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	61,  // 126: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	63,  // 127: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	55,  // 128: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	57,  // 129: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	66,  // 130: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	72,  // 131: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	73,  // 132: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	39,  // 133: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	138, // 134: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	143, // 135: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	105, // 136: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	83,  // 137: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	85,  // 138: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	86,  // 139: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	87,  // 140: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	89,  // 141: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	91,  // 142: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 143: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	32,  // 144: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	30,  // 145: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	52,  // 146: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	54,  // 147: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	60,  // 148: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	62,  // 149: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	64,  // 150: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	56,  // 151: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	58,  // 152: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	67,  // 153: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	123, // 154: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	74,  // 155: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	40,  // 156: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	140, // 157: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	40,  // 158: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	106, // 159: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	84,  // 160: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	88,  // 161: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 162: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 163: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	90,  // 164: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	92,  // 165: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	143, // [143:166] is the sub-list for method output_type
-	120, // [120:143] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	80,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	82,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	121, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	79,  // 70: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	81,  // 71: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	74,  // 72: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	83,  // 73: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	94,  // 74: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	95,  // 75: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	96,  // 76: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	100, // 77: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	7,   // 78: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	99,  // 79: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	98,  // 80: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 81: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	104, // 82: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	104, // 83: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	103, // 84: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 85: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 86: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	101, // 87: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	102, // 88: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 89: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	138, // 90: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	96,  // 91: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	96,  // 92: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	105, // 93: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	97,  // 94: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	100, // 95: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	97,  // 96: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	96,  // 97: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	114, // 98: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	112, // 99: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	113, // 100: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	113, // 101: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	123, // 102: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	122, // 103: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	122, // 104: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	116, // 105: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	115, // 106: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	118, // 107: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	75,  // 108: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	121, // 109: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	96,  // 110: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	127, // 111: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	83,  // 112: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	126, // 113: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	142, // 114: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	125, // 115: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	131, // 116: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	75,  // 117: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	143, // 118: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	135, // 119: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	137, // 120: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	12,  // 121: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	31,  // 122: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	29,  // 123: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	51,  // 124: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	53,  // 125: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	59,  // 126: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	61,  // 127: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	63,  // 128: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	55,  // 129: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	57,  // 130: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	66,  // 131: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	72,  // 132: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	73,  // 133: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	39,  // 134: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	139, // 135: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	144, // 136: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	106, // 137: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	84,  // 138: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	86,  // 139: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	87,  // 140: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	88,  // 141: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	90,  // 142: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	92,  // 143: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 144: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	32,  // 145: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	30,  // 146: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	52,  // 147: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	54,  // 148: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	60,  // 149: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	62,  // 150: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	64,  // 151: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	56,  // 152: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	58,  // 153: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	67,  // 154: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	124, // 155: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	74,  // 156: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	40,  // 157: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	141, // 158: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	40,  // 159: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	107, // 160: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	85,  // 161: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	89,  // 162: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 163: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 164: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 165: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	93,  // 166: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	144, // [144:167] is the sub-list for method output_type
+	121, // [121:144] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -11315,21 +11401,21 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[81].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[82].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[86].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[118].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[87].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[119].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[120].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   127,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
