@@ -13,7 +13,8 @@ import (
 // The reply to an NTLM challenge is valid only on the connection that has issued the challenge, and nothing in it tells
 // a proxy which one that was. The concurrent streams of an HTTP/2 caller therefore take turns with their handshakes.
 
-// handshakeTimeout is how long an unfinished NTLM handshake delays the next one of the same caller.
+// handshakeTimeout is how long an unfinished NTLM handshake delays the next one of the same caller. It starts when the
+// handshake has a replica, so a cold start does not count.
 const handshakeTimeout = 5 * time.Second
 
 // handshake is the turn of one NTLM handshake.
@@ -21,6 +22,8 @@ type handshake struct {
 	challenged chan struct{} // closed when its first request has ended, and so has released the replica connection
 	ended      chan struct{}
 	end        func()
+	timer      *time.Timer // nil until the handshake has a replica; guarded by boundConns.mu
+	wasRefused bool        // the edge found no replica for it; valid once ended is closed
 }
 
 // ntlmStepOf returns the step of an HTTP/2 request. Over HTTP/1, handshakes cannot overlap.
@@ -64,10 +67,13 @@ func AwaitHandshakeTurn(r *http.Request, fn *replica.Function, viaTrustedProxy b
 func (b *boundConns) beginHandshake(ctx context.Context, key loginKey) (done func()) {
 	b.mu.Lock()
 	for b.handshakes[key] != nil {
-		ended := b.handshakes[key].ended
+		current := b.handshakes[key]
 		b.mu.Unlock()
 		select {
-		case <-ended:
+		case <-current.ended:
+			if current.wasRefused { // in turn, each would wait for a replica as long again
+				return func() {}
+			}
 		case <-ctx.Done():
 			return func() {}
 		}
@@ -82,15 +88,27 @@ func (b *boundConns) beginHandshake(ctx context.Context, key loginKey) (done fun
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.handshakes, key)
+		h.wasRefused = h.timer == nil && ctx.Err() == nil
 		close(h.ended)
 	})
-	time.AfterFunc(handshakeTimeout, h.end)
 	b.handshakes[key] = h
 	return func() {
 		if b.replicaOf(key) == "" {
 			h.end()
+		} else {
+			time.AfterFunc(handshakeTimeout, h.end) // in case another request has left that connection
 		}
 		close(h.challenged)
+	}
+}
+
+// startHandshakeTimer starts the timeout of the login's current handshake.
+func (b *boundConns) startHandshakeTimer(key loginKey) {
+	key.isChallenged = true
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if h := b.handshakes[key]; h != nil && h.timer == nil {
+		h.timer = time.AfterFunc(handshakeTimeout, h.end)
 	}
 }
 

@@ -166,6 +166,9 @@ func (x *exchange) takeBoundConn() *upstream.Conn {
 	key := loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders)
 	conn := conns.take(key, x.lease)
 	conns.endHandshake(key)
+	if ntlmStepOf(x.inbound) == header.NTLMNegotiate {
+		conns.startHandshakeTimer(key)
+	}
 	if conn == nil {
 		return nil
 	}
