@@ -275,9 +275,7 @@ func (c combination) scenario() scenario {
 	}
 	if c.neighbour == crowd {
 		s.crowdSize = 12 // more than a replica gets during its warm-up
-		// The upload of a duplex exchange stalls until its turn. On a busy machine, that can take minutes.
-		stallsInTurn := c.server == serial && s.Duplex && !s.isUnlimited()
-		if c.pace == "fast" && isFullSize && !stallsInTurn {
+		if c.pace == "fast" && isFullSize {
 			s.crowdSize = 200
 		}
 		s.member = s.request

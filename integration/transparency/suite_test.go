@@ -32,6 +32,7 @@ func allScenarios(t *testing.T) []scenario {
 
 // TestTransparency runs all scenarios side by side, because they mostly wait.
 func TestTransparency(t *testing.T) {
+	t.Parallel()
 	all := allScenarios(t)
 	fx := newFixture(t)
 	isDown := func(s scenario) bool { return s.state == controlDown }
