@@ -27,7 +27,7 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
       # Tests that need root or a server that the runner lacks fail under CI=true. Here they are skipped instead.
-      - run: CI= make test-race test-long
+      - run: CI= make test-race test-long transparency
   macos:
     runs-on: macos-latest
     timeout-minutes: 30

@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [test, manual, race, faults, lint, transparency, web, slow, timing, fuzz, packages, apps, kube, compose, release, verify, upgrade, chart]
+        part: [test, manual, race, faults, lint, transparency, transparency-full, web, slow, timing, fuzz, packages, apps, kube, compose, release, verify, upgrade, chart]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # The tests install Debian's packages, and create namespaces, mounts and a container engine.

@@ -37,7 +37,7 @@ var suites = []suite{
 	{"test-long", "faults", `^integration/(faults|install|servers)$`, "", "", "./faults ./install ./servers"},
 	{"slow", "slow", `^integration/(clients|e2e|openapi)$`, slowTests, "", "slow_tests := " + slowTests},
 	{"transparency", "transparency", `^integration/transparency$`, "", "", "./transparency"},
-	{"transparency-full", "transparency", `^integration/transparency$`, "", "", "transparency-full: export"},
+	{"transparency-full", "transparency-full", `^integration/transparency$`, "", "", "transparency-full: export"},
 	{"timing", "timing", `^integration/timing$`, "^TestTiming", "timing", "^TestTiming)"},
 	{"e2e-install", "packages", `^integration/install$`, "", "timing", "-v ./install"},
 	{"e2e-install", "packages", `^deploy/release$`, "", "", "cd deploy/release && GOWORK=off go test ."},
