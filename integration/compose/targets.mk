@@ -15,7 +15,7 @@ POOL := bin/tools/pool/node_modules/pg
 $(POOL): integration/install/testdata/pool/package.json
 	@mkdir -p bin/tools/pool && cp $< bin/tools/pool && \
 	  npm install --prefix bin/tools/pool --ignore-scripts --no-audit --no-fund --loglevel=error || \
-	  echo "e2e-compose: node-postgres could not be installed; the test of PostgreSQL will be skipped" >&2
+	  echo "e2e-compose: node-postgres could not be installed; the test of PostgreSQL cannot run" >&2
 
 # Use the running engine if there is one. Otherwise engine.sh starts a private one.
 e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp

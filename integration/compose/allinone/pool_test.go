@@ -40,13 +40,22 @@ const postgresComposeFile = `services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "2"
 `
 
+// skipUnlessCI skips the test, or fails it if CI=true.
+func skipUnlessCI(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}
+
 // importPostgresImage builds an image from this machine's PostgreSQL, so that the test needs no registry.
 func importPostgresImage(t *testing.T) string {
 	t.Helper()
 	const image = "slimfaas-e2e/postgres"
 	installations, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(installations) == 0 {
-		t.Skip("Debian's postgresql is not installed")
+		skipUnlessCI(t, "Debian's postgresql is not installed")
 	}
 	bin := filepath.Dir(installations[len(installations)-1])
 	home := filepath.Dir(bin)
@@ -71,7 +80,7 @@ func startPool(t *testing.T, url string) (addRow func() string) {
 	t.Helper()
 	modules, _ := filepath.Abs("../../../bin/tools/pool/node_modules")
 	if _, err := os.Stat(modules + "/pg"); err != nil {
-		t.Skip("node-postgres is not there, which `make e2e-compose` installs with npm")
+		skipUnlessCI(t, "node-postgres is not there, which `make e2e-compose` installs with npm")
 	}
 	pool := exec.CommandContext(t.Context(), "node", "../../install/testdata/pool/pool.js", url)
 	pool.Env = append(os.Environ(), "NODE_PATH="+modules)
