@@ -85,6 +85,8 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 			in.WakeLoops = append(in.WakeLoops, health.WakeLoop{Function: f.Name(), Count: count})
 		}
 		switch {
+		case f.Paused():
+			in.Paused++
 		case len(f.UsableReplicas()) > 0:
 			in.Ready++
 		case f.Record().GetWanted() > 0:

@@ -60,7 +60,7 @@ type Installation struct {
 
 	QueueLeader, LeadingScaler string
 	// The numbers of functions by state.
-	Ready, Starting, Asleep int
+	Ready, Starting, Asleep, Paused int
 	// Ports are the edge ports of all functions.
 	Ports []FunctionPort
 	// WakeLoops are the functions that never stay asleep.
@@ -192,6 +192,9 @@ func checkScaler(in *Installation, _ time.Time) Check {
 
 func checkFunctions(in *Installation, _ time.Time) Check {
 	check := Check{Summary: fmt.Sprintf("%d ready, %d starting, %d asleep", in.Ready, in.Starting, in.Asleep)}
+	if in.Paused > 0 {
+		check.Summary += fmt.Sprintf(", %d paused", in.Paused)
+	}
 	check.Issues = findWakeLoops(in)
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
