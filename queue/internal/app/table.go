@@ -51,6 +51,14 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 	f := dispatch.Function{
 		Name: storedName, TableName: entry.Record.GetName(), Workload: entry.Record.GetWorkload(), Spec: entry.Spec,
 	}
+	for _, r := range entry.Record.GetReplicas() {
+		if notice := r.GetStopNotice(); notice != "" {
+			if f.StopNotices == nil {
+				f.StopNotices = map[string]string{}
+			}
+			f.StopNotices[r.GetName()] = notice
+		}
+	}
 	// Awaited lists the dependencies of the function that are not ready yet.
 	if len(entry.Record.GetAwaited()) > 0 {
 		return f // report no ready replicas, so that no calls are dispatched

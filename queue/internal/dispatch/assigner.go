@@ -428,6 +428,7 @@ func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
 		}
 		return
 	}
+	a.noteStoppingReplicas(q, f)
 	q.Function, q.missingSince = f, time.Time{}
 	clear(q.skipReplicaUntil)
 	for name := range q.throttles {

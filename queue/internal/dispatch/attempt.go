@@ -26,6 +26,7 @@ type attempt struct {
 	spec             *function.Specification
 	timeoutStartedAt time.Time // reset when the state or the leader changes, and when the grant is sent
 	deadline         time.Time
+	stopNotice       string // why SlimFaas has stopped its replica, or empty
 
 	isDirectGrant        bool // the edge that enqueued the call gets the grant in that RPC's response
 	grantSendStarted     bool // the stream's writer has begun to send the grant

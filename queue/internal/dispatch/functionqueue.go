@@ -19,6 +19,8 @@ type Function struct {
 	// WorkerSessions maps each replica that is a worker (one that connects to an edge to receive calls) to
 	// the session ID of that edge.
 	WorkerSessions map[string]uint64
+	// StopNotices explains, by name, why replicas are stopped although they have work in progress.
+	StopNotices map[string]string
 	// TableName is the function's name in the function table, which edges and scalers use. It can differ from
 	// Name in whether it includes the namespace. Empty means the same as Name.
 	TableName string

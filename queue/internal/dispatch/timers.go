@@ -64,6 +64,9 @@ func (a *assigner) tick(now time.Time) {
 			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)",
 			awaitedEvent, typed.FormatDuration(attemptTimeout(a.retryPolicyFor(d.attempt).spec)),
 		)
+		if d.stopNotice != "" {
+			text = "no " + awaitedEvent + ": " + d.stopNotice
+		}
 		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}
 	for a.queueTimers.Len() > 0 && !a.queueTimers.Top().at.After(now) {
