@@ -176,11 +176,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 		return
 	}
 	info.Function.NoteWakingCall(info.Caller.Addr)
-	acquire := h.Waker.Acquire
-	if policy.hasPreferWait {
-		acquire = h.Waker.AcquireDespiteCrashLoop
-	}
-	lease, waitTimes, err := acquire(r.Context(), info.Function, info.QuotaKey(), policy.maxWait)
+	lease, waitTimes, err := h.acquire(r, info, policy)
 	if err != nil {
 		h.handleNoReplica(w, r, info, policy, err)
 		return
@@ -193,6 +189,22 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 			tracing.Phase{Name: "probe", Duration: waitTimes.Probe})
 	}
 	h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
+}
+
+// acquire leases any replica that takes the request, and waits for one as long as the policy says.
+func (h *Handler) acquire(
+	r *http.Request, info *httpapi.RequestInfo, policy waitPolicy,
+) (*replica.Lease, replica.WaitTimes, error) {
+	if lease, ok := wake.TryAcquire(info.Function); ok { // first, in case a drain begins just now
+		return lease, replica.WaitTimes{}, nil
+	}
+	if origin := nestedOrigin(r, info); origin != nil {
+		return h.Waker.AcquireNested(r.Context(), info.Function, origin, info.QuotaKey(), policy.maxWait)
+	}
+	if policy.hasPreferWait {
+		return h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), policy.maxWait)
+	}
+	return h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), policy.maxWait)
 }
 
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
@@ -221,6 +233,11 @@ func (h *Handler) handleNoReplica(
 	}
 	if policy.showWaitingPage && (gaveUpBeforeTimeout || errors.Is(err, replica.ErrInvalidConfig)) {
 		h.writeWaitingPage(w, info)
+		return
+	}
+	isHeldBack := info.Function.GroupHolder() != "" || len(info.Function.DrainingReplicas()) > 0
+	if isEventSource(r) && (errors.Is(err, replica.ErrPaused) || (isNotReady && isHeldBack)) {
+		deferEventSource(w, r)
 		return
 	}
 	h.writeNoReplicaError(w, info, policy.maxWait, err)
@@ -276,6 +293,13 @@ func (h *Handler) serveWithoutWake(
 	lease, ok := tryLeaseWithoutWake(r, info)
 	if !ok && isWarmingUp {
 		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
+	}
+	if !ok {
+		lease, ok = info.Function.TryLeaseNested(nestedOrigin(r, info))
+	}
+	if !ok && isEventSource(r) && info.Function.CanStart() {
+		deferEventSource(w, r)
+		return
 	}
 	if !ok && info.Function.PausedBy() != "" {
 		// The 0 is the time spent waiting.

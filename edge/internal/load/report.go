@@ -190,6 +190,7 @@ func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastAct
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
 	report.Connections = clampCount(f.connections.Load())
 	report.Standing = clampCount(f.standing.Load())
+	report.Admitted = clampCount(f.admitted.Load())
 	report.Silent = clampCount(f.silent.Load())
 	// Calls and Work hold the number and total duration of sync calls and of deliveries, respectively.
 	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
@@ -255,6 +256,7 @@ func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivity
 	return r.reportedActivityAt[report.Function] != lastActivityAt || lastReport.InFlight != report.InFlight ||
 		lastReport.Streams != report.Streams || lastReport.Connections != report.Connections ||
 		lastReport.Standing != report.Standing || lastReport.Silent != report.Silent ||
+		lastReport.Admitted != report.Admitted ||
 		lastReport.Parked != report.Parked || lastReport.Deliveries != report.Deliveries ||
 		!slices.Equal(lastReport.Refusing, report.Refusing) ||
 		!slices.Equal(lastReport.Unreachable, report.Unreachable) ||

@@ -124,6 +124,7 @@ type Function struct {
 	streams          atomic.Int64 // sync calls whose response has begun but not ended
 	standing         atomic.Int64 // streams that are standing connections
 	silent           atomic.Int64 // standing connections on which nothing is being sent
+	admitted         atomic.Int64 // sync calls that were taken although new calls are held back
 	pending          atomic.Int64 // requests waiting for a replica
 	deliveries       atomic.Int64 // open async attempts and event calls
 	connections      atomic.Int64 // open connections to TCP ports, whether pending, active or idle
@@ -157,6 +158,9 @@ func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64)
 	f.incActive()
 	return Call{function: f, replica: r, kind: kind}, openCalls
 }
+
+// AddAdmitted changes the count of sync calls that were taken although new calls are held back.
+func (f *Function) AddAdmitted(delta int64) { f.admitted.Add(delta) }
 
 // BeginPending counts a request that waits for a replica. Call the returned function once when the wait ends.
 func (f *Function) BeginPending() (end func()) {

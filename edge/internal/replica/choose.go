@@ -46,6 +46,7 @@ const (
 	leaseBalanced leaseMode = iota // chosen by load
 	leaseNamed                     // chosen by the caller
 	leaseDraining                  // it has the caller's session, and KeepsSessions
+	leaseNested                    // see Function.TakesNested
 )
 
 // TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
@@ -102,8 +103,11 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, mode leaseMod
 	}
 	call, openCalls := f.load.BeginCall(&r.state.load, kind)
 	takesCall := r.state.isUsable()
-	if mode == leaseDraining {
+	switch mode {
+	case leaseDraining:
 		takesCall = r.KeepsSessions()
+	case leaseNested:
+		takesCall = r.takesNested()
 	}
 	if !takesCall ||
 		(mode == leaseBalanced && (f.exceedsWarmupLimit(r.state, openCalls) || !r.state.admitUnlessTrialTaken())) {

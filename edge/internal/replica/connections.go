@@ -36,7 +36,7 @@ type Connection struct {
 	kind        ConnectionKind
 	client      netip.Addr
 	openedAt    time.Time
-	wasAdmitted bool          // its request was taken for a session during a drain
+	wasAdmitted bool          // its request was admitted during a drain
 	idleTimeout time.Duration // SlimFaas/StreamIdleTimeout, or zero
 	// silenceTimeout is zero if silence changes nothing for this connection.
 	silenceTimeout time.Duration

@@ -103,7 +103,7 @@ func (f *Function) UsableReplicas() []*Replica {
 
 // DrainingReplicas returns, for each draining replica, the record's version and the number of open calls.
 // Because the snapshot is read before the counter, a zero is final: a call that is counted later finds the
-// replica unusable and backs out. The exception is a replica that KeepsSessions, which the scaler does not stop.
+// replica unusable and backs out. The exception is a replica that still admits calls, which is not stopped.
 func (f *Function) DrainingReplicas() []*wire.DrainReport {
 	snapshot := f.snapshot.Load()
 	var reports []*wire.DrainReport
@@ -303,6 +303,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 				f.removedUntil[key] = now.Add(2 * wire.ReplicaHintTTL)
 			}
 			state.routingMode.Store(routingDisabled)
+			state.nestedCalls.Store(0)
 			state.load.SetDraining(false)
 			if state.load.OpenCalls() > 0 {
 				newStates[key] = state // keep counting its open calls in case it reappears as draining

@@ -45,6 +45,7 @@ type replicaState struct {
 	admitted             admittedCalls
 	stopNotice           atomic.Pointer[string] // see Lease.StopNotice
 	routingMode          atomic.Int32
+	nestedCalls          atomic.Int32 // a wire.NestedCalls
 	passedStartupProbe   atomic.Bool
 	passedReadinessProbe atomic.Bool  // as run by this edge
 	everUsable           atomic.Bool  // ensures that markUsable runs only once
@@ -96,6 +97,7 @@ func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdSta
 	if routingMode == routingEnabled && !s.everUsable.Swap(true) {
 		f.markUsable(s, isColdStart)
 	}
+	s.nestedCalls.Store(int32(r.GetNestedCalls()))
 	s.routingMode.Store(routingMode)
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 )
 
-// admittedCalls counts the open calls that a draining replica has taken for its sessions. The scaler subtracts them
-// from all open calls to see whether work from before the drain is left, so both counts change under mu.
+// admittedCalls counts the open calls that a draining replica has taken for its sessions, or as nested calls. The
+// scaler subtracts them from all open calls to see whether earlier work is left, so both counts change under mu.
 type admittedCalls struct {
 	mu    sync.Mutex
 	count uint32
@@ -22,15 +22,23 @@ func (f *Function) TryLeaseForSession(r *Replica) (*Lease, bool) {
 	if !r.KeepsSessions() {
 		return f.TryLeaseNamedReplica(r.Name, load.Sync)
 	}
+	return f.admit(r, leaseDraining)
+}
+
+// admit leases a replica that takes no other new calls.
+func (f *Function) admit(r *Replica, mode leaseMode) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()
-	lease, ok := f.leaseIfWithinLimits(r, load.Sync, leaseDraining)
-	if ok {
-		lease.isAdmitted = true
-		admitted.count++
+	f.load.AddAdmitted(1) // first, so that no report takes the call for earlier work
+	lease, ok := f.leaseIfWithinLimits(r, load.Sync, mode)
+	if !ok {
+		f.load.AddAdmitted(-1)
+		return nil, false
 	}
-	return lease, ok
+	lease.isAdmitted = true
+	admitted.count++
+	return lease, true
 }
 
 // endCall stops counting the lease's call. Further calls do nothing.
@@ -45,6 +53,7 @@ func (l *Lease) endCall() {
 	defer admitted.mu.Unlock()
 	l.countedCall.End()
 	admitted.count--
+	l.Function.load.AddAdmitted(-1)
 }
 
 // countCalls returns the number of open calls, and how many of them were admitted during a drain.

@@ -38,12 +38,18 @@ type waitQueue struct {
 	wakeBackoff                  time.Duration // the delay that will follow that wake
 }
 
+// waitRequest describes a request that needs a replica.
+type waitRequest struct {
+	caller          quota.Caller      // the zero value has no per-caller limit
+	ignoreCrashLoop bool              // keep waiting even if the function is in a crash loop
+	origin          *replica.Function // see Waker.AcquireNested; may be nil
+}
+
 // waiter is one pending request.
 type waiter struct {
-	caller          quota.Caller // the zero value has no per-caller limit
-	ignoreCrashLoop bool         // keep waiting even if the function is in a crash loop
-	enqueuedAt      time.Time
-	result          chan waitResult // capacity 1
+	waitRequest
+	enqueuedAt time.Time
+	result     chan waitResult // capacity 1
 }
 
 // waitResult is a lease (the request's claim on a replica), or the reason why the waiter gets none.
@@ -55,17 +61,15 @@ type waitResult struct {
 
 // enqueue adds a request to the end of the queue. It returns replica.ErrTooManyPending if the queue is full,
 // and quota.ErrCallerLimit if the caller has used up its share.
-func (wq *waitQueue) enqueue(caller quota.Caller, ignoreCrashLoop bool) (*waiter, error) {
-	w := &waiter{
-		caller: caller, ignoreCrashLoop: ignoreCrashLoop, enqueuedAt: time.Now(), result: make(chan waitResult, 1),
-	}
+func (wq *waitQueue) enqueue(request waitRequest) (*waiter, error) {
+	w := &waiter{waitRequest: request, enqueuedAt: time.Now(), result: make(chan waitResult, 1)}
 	wq.mu.Lock()
 	if len(wq.waiters) >= wq.waker.MaxPendingPerFunction {
 		wq.mu.Unlock()
 		return nil, replica.ErrTooManyPending
 	}
-	if limit := wq.waker.CallerQuota.CallerLimit(int64(wq.waker.MaxPendingPerFunction)); caller != (quota.Caller{}) &&
-		wq.countWaitersOf(caller) >= limit {
+	if limit := wq.waker.CallerQuota.CallerLimit(int64(wq.waker.MaxPendingPerFunction)); w.caller != (quota.Caller{}) &&
+		wq.countWaitersOf(w.caller) >= limit {
 		wq.mu.Unlock()
 		return nil, quota.ErrCallerLimit
 	}
@@ -164,10 +168,11 @@ func (wq *waitQueue) grantLeases() {
 		wq.failWaiters(replica.ErrFunctionRemoved, func(*waiter) bool { return true })
 		return
 	}
+	wq.grantNestedLeases()
 	if wq.function.PausedBy() != "" {
 		wq.explicitWakeDeadline = time.Time{}
 		wq.keepAwakeUntil = time.Time{}
-		wq.failWaiters(replica.ErrPaused, func(*waiter) bool { return true })
+		wq.failWaiters(replica.ErrPaused, func(w *waiter) bool { return !wq.function.TakesNestedFrom(w.origin) })
 		return
 	}
 	grantedCount := 0
@@ -184,6 +189,20 @@ func (wq *waitQueue) grantLeases() {
 	if wq.function.InCrashLoop(time.Now()) {
 		wq.failWaiters(replica.ErrCrashLoop, func(w *waiter) bool { return !w.ignoreCrashLoop })
 	}
+}
+
+// grantNestedLeases lets nested calls pass the requests that wait for the end of a drain. wq.mu must be held.
+func (wq *waitQueue) grantNestedLeases() {
+	if !wq.function.TakesNested() {
+		return
+	}
+	wq.waiters = slices.DeleteFunc(wq.waiters, func(w *waiter) bool {
+		lease, ok := wq.function.TryLeaseNested(w.origin)
+		if ok {
+			w.result <- waitResult{lease: lease, waitTimes: wq.splitWaitTime(w)}
+		}
+		return ok
+	})
 }
 
 // failWaiters removes the matching waiters and sends them err. wq.mu must be held.

@@ -141,7 +141,7 @@ func (w *Waker) RetryPending(f *replica.Function) {
 func (w *Waker) Acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
-	return w.acquire(ctx, f, caller, timeout, false)
+	return w.acquire(ctx, f, waitRequest{caller: caller}, timeout)
 }
 
 // AcquireDespiteCrashLoop is like Acquire, but keeps waiting while the function is in a crash loop. It is for
@@ -149,7 +149,18 @@ func (w *Waker) Acquire(
 func (w *Waker) AcquireDespiteCrashLoop(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
-	return w.acquire(ctx, f, caller, timeout, true)
+	return w.acquire(ctx, f, waitRequest{caller: caller, ignoreCrashLoop: true}, timeout)
+}
+
+// AcquireNested is like Acquire for a call from the function origin. It also leases a replica that takes only nested
+// calls, ahead of the pending requests.
+func (w *Waker) AcquireNested(
+	ctx context.Context, f, origin *replica.Function, caller quota.Caller, timeout time.Duration,
+) (*replica.Lease, replica.WaitTimes, error) {
+	if lease, ok := f.TryLeaseNested(origin); ok {
+		return lease, replica.WaitTimes{}, nil
+	}
+	return w.acquire(ctx, f, waitRequest{caller: caller, origin: origin}, timeout)
 }
 
 // TryAcquire leases a replica only if that is possible without waiting. It does not wake the function.
@@ -160,9 +171,9 @@ func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	return f.TryLeaseReplica(load.Sync, nil) // nil excludes no replica
 }
 
-// acquire implements Acquire and, if ignoreCrashLoop is true, AcquireDespiteCrashLoop.
+// acquire implements Acquire and its variants.
 func (w *Waker) acquire(
-	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
+	ctx context.Context, f *replica.Function, request waitRequest, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
 	if lease, ok := TryAcquire(f); ok {
 		return lease, replica.WaitTimes{}, nil
@@ -170,17 +181,17 @@ func (w *Waker) acquire(
 	if f.Record().GetDeleted() {
 		return nil, replica.WaitTimes{}, replica.ErrFunctionRemoved
 	}
-	if f.PausedBy() != "" {
+	if f.PausedBy() != "" && !f.TakesNestedFrom(request.origin) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
 	configErrors := f.Record().GetProblems()
 	if len(configErrors) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
 		return nil, replica.WaitTimes{}, replica.ErrInvalidConfig // no scaler starts it, so waiting is pointless
 	}
-	if !ignoreCrashLoop && f.InCrashLoop(time.Now()) {
+	if !request.ignoreCrashLoop && f.InCrashLoop(time.Now()) {
 		return nil, replica.WaitTimes{}, replica.ErrCrashLoop
 	}
-	release, err := w.ReservePending(caller)
+	release, err := w.ReservePending(request.caller)
 	if err != nil {
 		return nil, replica.WaitTimes{}, err
 	}
@@ -189,7 +200,7 @@ func (w *Waker) acquire(
 	// If the function limits its concurrent calls, ask the queue for concurrency slots. This must follow
 	// BeginPending, because the pending count determines how many are requested.
 	f.RequestSlots()
-	return w.waitForLease(ctx, w.queueFor(f), caller, timeout, ignoreCrashLoop)
+	return w.waitForLease(ctx, w.queueFor(f), request, timeout)
 }
 
 // ReservePending counts a request against the limit on pending requests over all functions, until release is
@@ -205,9 +216,9 @@ func (w *Waker) ReservePending(caller quota.Caller) (release func(), err error) 
 }
 
 func (w *Waker) waitForLease(
-	ctx context.Context, q *waitQueue, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
+	ctx context.Context, q *waitQueue, request waitRequest, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
-	waiter, err := q.enqueue(caller, ignoreCrashLoop)
+	waiter, err := q.enqueue(request)
 	if err != nil {
 		return nil, replica.WaitTimes{}, err
 	}

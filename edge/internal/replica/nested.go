@@ -1,0 +1,83 @@
+package replica
+
+import (
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func (r *Replica) nestedCalls() wire.NestedCalls { return wire.NestedCalls(r.state.nestedCalls.Load()) }
+
+func (r *Replica) takesNested() bool {
+	return r.nestedCalls() != wire.NestedCalls_NESTED_CALLS_UNSPECIFIED
+}
+
+func (r *Replica) takesNestedFrom(origin *Function) bool {
+	return r.nestedCalls() == wire.NestedCalls_NESTED_CALLS_FROM_ALL || (r.takesNested() && origin.TakesNested())
+}
+
+// TakesNested reports whether new calls to the function are held back, except for nested calls: those of functions,
+// which its requests in progress may be waiting for.
+func (f *Function) TakesNested() bool {
+	return slices.ContainsFunc(f.Replicas(), (*Replica).takesNested)
+}
+
+// TakesNestedFrom reports whether the function takes nested calls from origin, which may be nil.
+func (f *Function) TakesNestedFrom(origin *Function) bool {
+	return origin != nil && slices.ContainsFunc(f.Replicas(), func(r *Replica) bool { return r.takesNestedFrom(origin) })
+}
+
+// TryLeaseNested leases a replica that takes nested calls from origin. It returns false if origin is nil, or no such
+// replica is available now.
+func (f *Function) TryLeaseNested(origin *Function) (*Lease, bool) {
+	if origin == nil {
+		return nil, false
+	}
+	replicas := f.Replicas()
+	offset := int(f.roundRobinCounter.Add(1))
+	for i := range replicas {
+		if r := replicas[(offset+i)%len(replicas)]; r.takesNestedFrom(origin) {
+			if lease, ok := f.admit(r, leaseNested); ok {
+				return lease, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// OriginsAt finds the functions with a replica at addr. Local processes share their address with every other program,
+// so they are returned by process group instead. The result must not be used to grant access.
+func (f *Function) OriginsAt(addr netip.Addr) (origin *Function, byProcessGroup map[int]*Function) {
+	byProcessGroup = map[int]*Function{}
+	ip := addr.Unmap().String()
+	isCaller := func(own *wire.OwnAddress) bool { return own.GetIp() == ip }
+	for _, value := range f.set.functions.Range {
+		candidate := value.(*Function)
+		for _, r := range candidate.Record().GetReplicas() {
+			switch {
+			case r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE:
+			case addr.IsLoopback():
+				if group := processGroup(r); group > 0 {
+					byProcessGroup[group] = candidate
+				}
+			case origin != f && (r.GetHost() == ip || slices.ContainsFunc(r.GetIdentity().GetAddresses(), isCaller)):
+				origin = candidate
+			}
+		}
+	}
+	return origin, byProcessGroup
+}
+
+// processGroup returns the process group of a replica that the local supervisor runs, or 0. Such a replica leads its
+// group, and its instance is a number, a hyphen and its PID.
+func processGroup(r *wire.Replica) int {
+	if host, err := netip.ParseAddr(r.GetHost()); err != nil || !host.IsLoopback() {
+		return 0
+	}
+	_, text, _ := strings.Cut(r.GetInstance(), "-")
+	pid, _ := strconv.Atoi(text)
+	return pid
+}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package sockowner
+
+var scan = scanWithLsof
