@@ -21,6 +21,9 @@ func TestDrainsEndWithoutTheirTimeout(t *testing.T) {
 		Edges: 2, Queues: 1, Env: []string{"SCALER_IDLE_DRAIN_TIMEOUT=1h", "SCALER_DRAIN_TIMEOUT=1h"},
 		Functions: records.FunctionsYAML(
 			harness.Function{Name: "restarted"}, harness.Function{Name: "paused"}, harness.Function{Name: "forced"},
+			harness.Function{Name: "accepted", Annotations: map[string]string{
+				"Configuration": `{"DefaultAsync": {"HttpTimeout": 4, "TimeoutRetries": [1, 1, 1, 1, 1, 1, 1, 1]}}`,
+			}},
 			harness.Function{Name: "holder", Annotations: group}, harness.Function{Name: "waiter", Annotations: group},
 		),
 	})
@@ -38,6 +41,10 @@ func TestDrainsEndWithoutTheirTimeout(t *testing.T) {
 			cli.Run("explain "+function, 0, "closed 1 silent connection")
 		})
 	}
+	t.Run("callback", func(t *testing.T) {
+		t.Parallel()
+		testExpiredCallbackNamesTheStop(t, stack.With(t), records)
+	})
 	t.Run("force", func(t *testing.T) {
 		t.Parallel()
 		testForcedPauseReportsItsCut(t, stack.With(t), records)
@@ -78,4 +85,23 @@ func testForcedPauseReportsItsCut(t *testing.T, c *cluster.Cluster, records harn
 		}
 		return nil
 	})
+}
+
+func testExpiredCallbackNamesTheStop(t *testing.T, c *cluster.Cluster, records harness.Records) {
+	calls := harness.AsyncClient{T: t, Cluster: c, Records: records, Function: "accepted"}
+	cli := harness.NewCLI(t, c)
+	id := calls.Submit("accepted", "never", "&status=202", nil)
+	restarts := 0
+	c.Eventually(time.Minute, "the attempt's error names the cause", func() error {
+		status := calls.CallStatus(id)
+		if status.LastError != nil && strings.Contains(*status.LastError, "no callback: SlimFaas stopped the replica") {
+			return nil
+		}
+		if attempts := len(records.Requests(t, "accepted")); attempts > restarts { // an attempt may expire before the stop
+			restarts = attempts
+			cli.Run("restart accepted --timeout 1s", 0, "")
+		}
+		return fmt.Errorf("the call is %+v", status)
+	})
+	cli.Run("explain accepted", 0, "awaited their callback")
 }

@@ -18,6 +18,8 @@
 // Query parameters control the response:
 //
 //	ms=N        wait N ms before responding
+//	call=URL    then read the URL, and respond with its status
+//	until=FILE  first wait until the file exists
 //	status=N    respond with status N
 //	first=N     respond with status N, and Retry-After from after=, to the first request with a given key=
 //	bytes=N     respond with N bytes
@@ -113,6 +115,29 @@ func (r *recorder) isFirstRequest(key string) bool {
 	return !wasSeen
 }
 
+// awaitFile returns when the file exists, or at once if path is empty.
+func awaitFile(ctx context.Context, path string) {
+	for path != "" && ctx.Err() == nil {
+		if _, err := os.Stat(path); err == nil { //nolint:gosec // the test chooses the path
+			return
+		}
+		<-time.After(20 * time.Millisecond)
+	}
+}
+
+// statusOfCall returns the status of a request for url, or 200 if url is empty.
+func statusOfCall(url string) int {
+	if url == "" {
+		return http.StatusOK
+	}
+	response, err := http.Get(url) //nolint:gosec // the test chooses the URL
+	if err != nil {
+		return http.StatusBadGateway
+	}
+	_ = response.Body.Close()
+	return response.StatusCode
+}
+
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	routesAreReady := !time.Now().Before(r.routesReadyAt)
 	if req.URL.Path == "/health" {
@@ -150,6 +175,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	endLine := Line{Phase: "end", Seq: line.Seq, URI: req.RequestURI, Aborted: err != nil}
 	defer func() { r.appendLine(endLine) }()
 	query := req.URL.Query()
+	awaitFile(req.Context(), query.Get("until"))
 	delayMs, _ := strconv.Atoi(query.Get("ms"))
 	select {
 	case <-time.After(time.Duration(delayMs) * time.Millisecond):
@@ -160,7 +186,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if query.Get("die") != "" {
 		os.Exit(3) // simulate a request that crashes the function: no response and no "end" line
 	}
-	status := http.StatusOK
+	status := statusOfCall(query.Get("call"))
 	if requestedStatus, err := strconv.Atoi(query.Get("status")); err == nil {
 		status = requestedStatus
 	}

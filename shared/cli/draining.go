@@ -99,7 +99,7 @@ func (p *drainProgress) print(state *explanation) {
 	if p.wantsTimeout && state.DrainTimeoutSeconds == nil {
 		p.wantsTimeout = false
 		fmt.Fprintln(p.out, "warning: --timeout or --force is not in effect, because the edge or the scaler runs an "+
-			"older release, or the leading scaler has changed")
+			"older release")
 	}
 }
 

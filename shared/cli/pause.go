@@ -125,8 +125,11 @@ func (e *Edge) waitUntilReplicasStopped(
 			}
 		}
 		if !notify.Sleep(ctx, explainPollInterval) {
-			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; see `slimfaas explain %[1]s`: %w",
-				name, ctx.Err())
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return fmt.Errorf("%s stays paused: %w", name, ctx.Err())
+			}
+			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; repeat the command to wait longer "+
+				"(--wait), or add --force to stop them now", name)
 		}
 	}
 }

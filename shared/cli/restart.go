@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -14,6 +15,9 @@ import (
 
 // restartPollInterval is how often the restart command checks whether the restart has finished.
 const restartPollInterval = 50 * time.Millisecond
+
+// failoverTimeout is how long the restart command waits for another scaler to take over.
+const failoverTimeout = 30 * time.Second
 
 func (cs commandSet) restartCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -58,7 +62,7 @@ its replacement. The command returns when no old replica receives calls any more
 				}
 				state.Restarting = false
 				state.explanation = explanation{}
-				if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
+				if err := e.explainDespiteFailover(ctx, name, &state); err != nil {
 					return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
 				}
 			}
@@ -68,4 +72,16 @@ its replacement. The command returns when no old replica receives calls any more
 		})
 	}
 	return c
+}
+
+// explainDespiteFailover reads a function's explanation, and retries while the edge finds no leading scaler.
+func (e *Edge) explainDespiteFailover(ctx context.Context, name string, result any) error {
+	for deadline := time.Now().Add(failoverTimeout); ; {
+		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, result)
+		var response *responseError
+		isUnavailable := errors.As(err, &response) && response.status == http.StatusServiceUnavailable
+		if !isUnavailable || time.Now().After(deadline) || !notify.Sleep(ctx, explainPollInterval) {
+			return err
+		}
+	}
 }

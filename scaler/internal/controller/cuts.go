@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
-	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
@@ -69,6 +68,31 @@ func (t *leaderTerm) reportCuts(now time.Time, f *workload.Function, st *functio
 	}
 }
 
+// reportCutsOfDependents logs the work of a group member's dependents that has outlasted their drain, and remembers it
+// for both functions. The member is about to stop.
+func (t *leaderTerm) reportCutsOfDependents(now time.Time, f *workload.Function, st *functionState) {
+	if st.backoff > 0 { // the stop is being repeated
+		return
+	}
+	limits := t.drainLimits(drain.GroupSwitch, nil)
+	member := drain.Victim{Name: f.Name}
+	for _, dependent := range st.turn.Dependents {
+		calls := dependent.OpenCalls
+		for _, cut := range []drain.Cut{
+			{Victim: member, Kind: drain.CutRequests, Count: dependent.RunningRequests(), Limit: limits.Requests},
+			{Victim: member, Kind: drain.CutConnections, Count: calls.Standing - calls.Silent, Limit: limits.Connections},
+		} {
+			if cut.Count <= 0 || !cut.Limit.IsSet() || now.Sub(st.turn.DependentsDrainSince()) < cut.Limit.Timeout {
+				continue
+			}
+			detail := cut.DescribeForDependent(drain.GroupSwitch, dependent.Name)
+			st.cuts.add(now, detail)
+			t.states[dependent.Name].cuts.add(now, detail)
+			t.Log.Warn("stopping a dependency of work in progress", "fn", dependent.Name, "detail", detail)
+		}
+	}
+}
+
 // reportWatchCuts logs and remembers a restart by --watch that begins while the function has open calls.
 func (t *leaderTerm) reportWatchCuts(now time.Time, f *workload.Function, st *functionState) {
 	var stopping []drain.Victim
@@ -80,8 +104,10 @@ func (t *leaderTerm) reportWatchCuts(now time.Time, f *workload.Function, st *fu
 	isNew := len(stopping) > 0 && !slices.Contains(st.cuts.restartedByWatch, stopping[0])
 	st.cuts.restartedByWatch = stopping
 	calls := st.decisionInput.OpenCalls
-	if open := calls.InFlight + calls.AsyncAndEventCalls; isNew && open > 0 {
-		detail := fmt.Sprintf("did not wait for all open calls (%d) during %s", open, publisher.WatchRestart)
+	// Idle TCP connections are closed too, but are not in flight.
+	open := max(st.decisionInput.RunningRequests()+calls.Standing, calls.Connections)
+	if isNew && open > 0 {
+		detail := fmt.Sprintf("with calls open (%d), %s", open, drain.WatchNotice())
 		st.cuts.add(now, detail)
 		t.Log.Info("restarting a replica with open calls", "fn", f.Name, "detail", detail)
 	}

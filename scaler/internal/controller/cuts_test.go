@@ -1,6 +1,7 @@
 package controller_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -148,5 +149,54 @@ func TestBusyHolderKeepsItsSilentConnectionAndServes(t *testing.T) {
 		fx.waitUntil("a serves", time.Second, fx.isReady("a"))
 		checker.set(decide.IdlePassed, "a-0")
 		fx.waitUntil("closing", 10*time.Second, fx.hasClosure("a", wire.Closure_CLOSURE_SILENT))
+	})
+}
+
+func TestNewLeaderContinuesRestartAndPauseWithTheirTimeout(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"restart", "pause"} {
+		runWithFixture(t, twoEdges, func(fx *fixture) {
+			fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
+			fx.scaleDirectly("f", 1)
+			old := fx.replicaInstances("f")[0]
+			_ = fx.runAsLeader(1, func() {
+				fx.sleep(6 * time.Second)
+				fx.edges[0].addCalls("f", "f-0", 1)
+				fx.setOperatorTimeout("f", new(time.Minute))
+				if command == "pause" {
+					fx.applyOverrideOp(hold.PauseOp("f"))
+				} else {
+					fx.requestRestart("f", "")
+				}
+				fx.sleep(20 * time.Second)
+			})
+			fx.peerDigests = []*wire.TableDigest{{Version: fx.lastRecord("f").GetVersion()}}
+			fx.resetScaler()
+			_ = fx.runAsLeader(2, func() {
+				isStopped := func() bool { return !slices.Contains(fx.replicaInstances("f"), old) }
+				fx.assertNever(command+" has stopped it", 39*time.Second, isStopped)
+				fx.waitUntil(command+" stops it", 2*time.Second, isStopped)
+				fx.waitUntil(command+" ends", 2*time.Second, func() bool { return fx.lastRecord("f").GetOperatorStop() == nil })
+			})
+		})
+	}
+}
+
+func TestRollingRestartAwaitsCallbacksOfEachReplica(t *testing.T) {
+	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
+		fx.setOverride("f", 2, time.Hour)
+		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1, WorkingReplicas: []string{"f-1"}})
+		fx.sleep(15 * time.Second)
+		old := fx.replicaInstances("f")
+		isReplaced := func(i int) func() bool {
+			return func() bool { return !slices.Contains(fx.replicaInstances("f"), old[i]) }
+		}
+		fx.requestRestart("f", "")
+		fx.waitUntil("f-0 is replaced", time.Second, isReplaced(0))
+		fx.assertNever("f-1 is replaced", 299*time.Second, isReplaced(1))
+		fx.waitUntil("f-1 is replaced", 3*time.Second, isReplaced(1))
+		if cuts := fx.explain("f").Cuts; len(cuts) != 1 || !strings.Contains(cuts[0].Detail, "awaited their callback") {
+			t.Errorf("cuts: %+v", cuts)
+		}
 	})
 }

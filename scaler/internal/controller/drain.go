@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // advanceDrain starts, advances or cancels a drain: the wait for open calls to end on the victims, the
@@ -110,11 +111,42 @@ func (t *leaderTerm) drainLimits(reason drain.Reason, operator *operatorTimeout)
 	return drain.LimitsFor(reason, timeouts)
 }
 
-// awaitsCallbacks reports whether the drain must wait for async calls that await their callback. The queue counts them
-// for the whole function, so a drain can do that only if no replica takes new calls.
+// awaitsCallbacks reports whether the drain must wait for all of the function's async calls that await their callback.
+// That works even with an older queue, which does not name their replicas.
 func (st *functionState) awaitsCallbacks(reason drain.Reason) bool {
 	stopsAll := reason == drain.Restart || reason == drain.Pause
 	return st.turn.AwaitsCallbacks || (stopsAll && st.decisionInput.AsyncCalls.AwaitingCallback > 0)
+}
+
+// replicasAwaitingCallbacks returns the replicas that may have accepted an async call with 202. An edge sees that
+// response before the queue does, which counts the call as running until then.
+func (t *leaderTerm) replicasAwaitingCallbacks(f *decide.Function) []string {
+	if f.AsyncCalls.AwaitingCallback == 0 && int(f.AsyncCalls.Running) <= f.OpenCalls.AsyncAndEventCalls {
+		return nil
+	}
+	return t.QueueDemand.WorkingReplicas(f.Name)
+}
+
+// nestedCalls returns the replicas that take nested calls while other calls are held back.
+func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire.NestedCalls {
+	withoutDrain := st.turn.NestedCalls
+	if st.decisionInput.Paused && st.decisionInput.RunningRequests() > 0 { // calls are refused before the drain begins
+		withoutDrain = wire.NestedCalls_NESTED_CALLS_FROM_ALL
+	}
+	if st.drain == nil && withoutDrain == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED {
+		return nil
+	}
+	byReplica := map[drain.Victim]wire.NestedCalls{}
+	for i, id := range allReplicaIDs(f) {
+		switch {
+		case f.Replicas[i].Phase != orchestrator.Ready || slices.Contains(st.stoppingReplicas, id):
+		case st.drain != nil && slices.Contains(st.drain.Victims, id):
+			byReplica[id] = st.drain.NestedCalls[id]
+		default:
+			byReplica[id] = withoutDrain
+		}
+	}
+	return byReplica
 }
 
 // drainDeadline returns when the function's drain next stops waiting for something. It returns the zero time if
@@ -135,6 +167,10 @@ func (t *leaderTerm) drainCandidates(
 		return nil
 	}
 	openCalls := t.EdgeLoads.OpenCallsByReplica(f.Name)
+	awaitingCallbacks := t.replicasAwaitingCallbacks(st.decisionInput)
+	for _, name := range awaitingCallbacks {
+		openCalls[name] = max(openCalls[name], 1)
+	}
 	candidates := make([]drain.Replica, 0, len(f.Replicas))
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
@@ -145,7 +181,8 @@ func (t *leaderTerm) drainCandidates(
 		candidates = append(candidates, drain.Replica{
 			Victim: victim, Routable: publisher.IsRoutable(r), OpenCalls: openCalls[r.Name],
 			IsReady: r.Phase == orchestrator.Ready, IsBeingReplaced: st.restart.isOldReplica(victim),
-			MayBeWorking: st.mayBeWorking(now, victim), IdlePassedAt: st.idlePassedAt(now, victim),
+			AwaitsCallbacks: slices.Contains(awaitingCallbacks, r.Name),
+			MayBeWorking:    st.mayBeWorking(now, victim), IdlePassedAt: st.idlePassedAt(now, victim),
 		})
 	}
 	return candidates

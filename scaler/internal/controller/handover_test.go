@@ -55,6 +55,12 @@ func TestHolderServesUntilCallsOfDependentHaveEnded(t *testing.T) {
 		fx.waitUntil("new calls to ui wait", 21*time.Second, fx.holdsCalls("ui"))
 		fx.expectRecordStays("a", "1 READY", 299*time.Second)
 		fx.waitUntil("b is ready after the drain timeout", 2*time.Second, fx.isReady("b"))
+		const want = "ui, which depends on it, had 1 request in progress, after a drain of 5m; raise SCALER_DRAIN_TIMEOUT"
+		for _, name := range []string{"a", "ui"} {
+			if cuts := fx.explain(name).Cuts; len(cuts) != 1 || !strings.Contains(cuts[0].Detail, want) {
+				t.Errorf("cuts of %s: %+v", name, cuts)
+			}
+		}
 	})
 }
 

@@ -13,9 +13,9 @@ import (
 // new leader.
 const inheritTimeout = time.Second
 
-// inheritFromTable restores three things from the previous leader's function table: which function owns each
-// host name and edge port, the functions served by workers, and whether an operator's request to keep every
-// function awake was in force.
+// inheritFromTable restores these things from the previous leader's function table: which function owns each
+// host name and edge port, the functions served by workers, the restarts and pauses in progress, and whether an
+// operator's request to keep every function awake was in force.
 //
 // A host name or port that two functions declare stays with its current owner. Without the inherited owners, a
 // new leader would give it to the older function. If the table cannot be read, they are assigned from what this
@@ -24,6 +24,7 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inheritTimeout)
 	defer cancel()
 	functionByHost, functionByPort := map[string]string{}, map[int]string{}
+	t.inheritedStops = map[string]*wire.FunctionRecord{}
 	var workerRecords []*wire.FunctionRecord
 	for page, err := range t.ReadTable(ctx, nil) {
 		if err != nil {
@@ -33,6 +34,9 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 		for _, record := range page.GetRecords() {
 			if record.GetKeepAwake() != wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED {
 				t.inheritedKeepAwake = true
+			}
+			if record.GetOperatorStop() != nil {
+				t.inheritedStops[record.GetName()] = record
 			}
 			if record.GetKind() == wire.KindWorker {
 				workerRecords = append(workerRecords, record)

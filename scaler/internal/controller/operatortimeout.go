@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// operatorTimeout is the --timeout of a restart or pause, which is zero for --force. Like a restart, it ends with the
-// leader's term.
+// operatorTimeout is the --timeout of a restart or pause, which is zero for --force.
 type operatorTimeout struct {
 	timeout     time.Duration
 	requestedAt time.Time
@@ -65,5 +65,49 @@ func (st *functionState) explainOperatorWait(e *Explanation) {
 	if calls := input.AsyncCalls.Running + input.AsyncCalls.AwaitingCallback; input.Paused && st.drain == nil &&
 		calls > 0 && st.decision.Replicas > 0 {
 		e.WaitingFor = append(e.WaitingFor, fmt.Sprintf("the async calls that have begun (%d)", calls))
+	}
+}
+
+// operatorStop returns what the next leader needs to continue the function's restart or pause, or nil.
+func (st *functionState) operatorStop() (stop *wire.OperatorStop) {
+	switch r := st.restart; {
+	case r != nil:
+		stop = &wire.OperatorStop{
+			SinceUnixMs: r.lastProgressAt.UnixMilli(), FinalReplicas: int32(r.finalReplicas),
+			ReplicasAfterBatch: int32(r.replicasAfterBatch),
+		}
+	case st.decisionInput.Paused && st.operatorTimeout != nil:
+		stop = &wire.OperatorStop{SinceUnixMs: st.operatorTimeout.requestedAt.UnixMilli()}
+	default:
+		return nil
+	}
+	if st.operatorTimeout != nil {
+		stop.TimeoutMs = new(uint64(st.operatorTimeout.timeout.Milliseconds()))
+	}
+	return stop
+}
+
+// inheritOperatorStop continues the restart or pause in a record of the previous leader. record may be nil.
+func (st *functionState) inheritOperatorStop(now time.Time, record *wire.FunctionRecord) {
+	stop := record.GetOperatorStop()
+	if stop == nil {
+		return
+	}
+	since := now.Add(-max(now.Sub(time.UnixMilli(stop.GetSinceUnixMs())), 0)) // that leader's clock may be ahead
+	if stop.TimeoutMs != nil {
+		timeout := time.Duration(stop.GetTimeoutMs()) * time.Millisecond
+		st.operatorTimeout = &operatorTimeout{timeout: timeout, requestedAt: since}
+	}
+	if stop.GetFinalReplicas() == 0 {
+		return
+	}
+	st.restart = &restart{
+		finalReplicas: int(stop.GetFinalReplicas()), replicasAfterBatch: int(stop.GetReplicasAfterBatch()),
+		lastProgressAt: since,
+	}
+	for _, r := range record.GetReplicas() {
+		if r.GetAwaitsRestart() {
+			st.restart.oldReplicas = append(st.restart.oldReplicas, drain.Victim{Name: r.GetName(), Instance: r.GetInstance()})
+		}
 	}
 }

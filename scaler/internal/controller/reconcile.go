@@ -122,6 +122,7 @@ func (t *leaderTerm) reconcile(
 			refreshQueueState = true
 		case drain.Stop:
 			t.logUnconfirmedStops(fn, st)
+			t.reportCutsOfDependents(now, fn, st)
 			t.requestScaleDown(ctx, fn, st)
 		case drain.Wait:
 			nextPassAt = earliestAfter(nextPassAt, st.drainDeadline(), now)
@@ -172,6 +173,8 @@ func (t *leaderTerm) decisionInputs(
 		st := t.states[name]
 		if st == nil {
 			st = &functionState{}
+			st.inheritOperatorStop(now, t.inheritedStops[name])
+			delete(t.inheritedStops, name)
 			t.states[name] = st
 		}
 		load, calls := loads[name], asyncCalls[name]
@@ -193,7 +196,7 @@ func (t *leaderTerm) decisionInputs(
 			OpenCalls: decide.OpenCalls{
 				InFlight: load.InFlight, Streams: load.Streams, WaitingForReplica: load.WaitingForReplica,
 				AsyncAndEventCalls: load.AsyncAndEventCalls, Connections: load.Connections,
-				Standing: load.Standing, Silent: load.Silent,
+				Standing: load.Standing, Silent: load.Silent, Admitted: load.Admitted,
 			},
 			AsyncCalls:        decide.AsyncCalls(calls),
 			LastWakeRequestAt: lastWakeAt[name],

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
@@ -22,6 +24,8 @@ type recordInputs struct {
 	draining          []drain.Victim
 	closures          map[drain.Victim]drain.Closure
 	keepsSessions     map[drain.Victim]bool
+	nestedCalls       map[drain.Victim]wire.NestedCalls
+	operatorStop      *wire.OperatorStop
 	promptWakes       int
 	stopNotices       map[drain.Victim]string
 	version           drain.Version
@@ -76,6 +80,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
 		keepsSessions: keepsSessions, promptWakes: st.promptWakes,
+		nestedCalls: st.nestedCalls(f), operatorStop: st.operatorStop(),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -87,6 +92,8 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
 		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) && st.lastPublished.promptWakes == inputs.promptWakes &&
+		maps.Equal(st.lastPublished.nestedCalls, inputs.nestedCalls) &&
+		proto.Equal(st.lastPublished.operatorStop, inputs.operatorStop) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
@@ -104,6 +111,8 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		if r.GetClosure() == wire.Closure_CLOSURE_ALL { // the agent is stopping it
 			continue
 		}
+		r.AwaitsRestart = st.restart.isOldReplica(victim)
+		r.NestedCalls = inputs.nestedCalls[victim]
 		r.KeepsSessions = keepsSessions[victim]
 		switch closures[victim] {
 		case drain.CloseSilent:
@@ -116,6 +125,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	}
 	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
+	newRecord.OperatorStop = inputs.operatorStop
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.GroupHolder = inputs.groupHolder
 	newRecord.WakeLoop = uint32(inputs.promptWakes)

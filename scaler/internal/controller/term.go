@@ -39,6 +39,8 @@ type leaderTerm struct {
 	inheritedKeepAwake bool // the previous leader kept every function awake
 	followsLeader      bool // an earlier leader has published a function table
 
+	inheritedStops map[string]*wire.FunctionRecord // the previous leader's records that have an OperatorStop
+
 	groups decide.Groups
 }
 

@@ -127,6 +127,7 @@ type OpenCalls struct {
 	Connections        int // open TCP connections, which the other fields include
 	Standing           int // the InFlight calls that are WebSockets, event streams or other standing connections
 	Silent             int // the Standing WebSockets and event streams on which nothing is being sent
+	Admitted           int // the InFlight calls that were taken although new calls are held back
 	WaitingForReplica  int
 	AsyncAndEventCalls int // async attempts and event deliveries in progress
 }

@@ -174,6 +174,8 @@ func (p *groupPass) plan(turns map[string]Turn) {
 			}
 		case p.turn.isYielding():
 			t.yieldsTo, t.handover = waiters[0].Name, p.turn.handover
+			t.Dependents = p.dependents[m.Name]
+			t.nestedCallsOfDependents = p.nestedCallsOfDependents(m)
 			t.HoldsBackJobs = t.handover.awaitedJob != "" || t.handover.phase > awaitingIdle
 			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.AwaitingCallback > 0
 		default:
@@ -353,12 +355,13 @@ func (p *groupPass) hasWork(holder *Member) bool {
 
 // hasRunningWork reports whether f has requests in progress, or standing connections that are not silent.
 func hasRunningWork(f *Function) bool {
-	return hasRunningRequests(f) || f.OpenCalls.Standing > f.OpenCalls.Silent
+	return f.RunningRequests() > 0 || f.OpenCalls.Standing > f.OpenCalls.Silent
 }
 
-func hasRunningRequests(f *Function) bool {
-	return f.OpenCalls.InFlight > f.OpenCalls.Standing || f.OpenCalls.AsyncAndEventCalls > 0 ||
-		f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0
+// RunningRequests returns the number of requests and async attempts in progress.
+func (f *Function) RunningRequests() int {
+	attempts := max(f.OpenCalls.AsyncAndEventCalls, int(f.AsyncCalls.Running)) // both the edges and the queue count them
+	return max(f.OpenCalls.InFlight-f.OpenCalls.Standing, 0) + attempts + int(f.AsyncCalls.AwaitingCallback)
 }
 
 // hasWaitingWork reports whether calls, a trigger, an operator or a wake request after wokenAfter ask f to run.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // handoverPhase is how far a holder has got in giving up its group.
@@ -63,10 +65,14 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 	if h.phase == awaitingIdle {
 		h.drainStartedAt = p.ev.now
 	}
+	wasStopping := h.phase == stoppingHolder
 	h.phase = drainingDependents
 	for _, f := range dependents {
+		if wasStopping && !hasEarlierWork(f) {
+			continue // the holder's last requests are calling it, and must not cancel the holder's drain
+		}
 		timeout := p.limits.ConnectionTimeout
-		if hasRunningRequests(f) {
+		if f.RunningRequests() > 0 {
 			timeout = p.limits.DrainTimeout
 		}
 		var deadline time.Time
@@ -85,6 +91,24 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 		h.phase = stoppingHolder
 	}
 	return time.Time{}
+}
+
+// hasEarlierWork is like hasRunningWork, but leaves out nested calls.
+func hasEarlierWork(f *Function) bool {
+	return f.RunningRequests()+f.OpenCalls.Standing-f.OpenCalls.Silent > f.OpenCalls.Admitted
+}
+
+// nestedCallsOfDependents returns whose calls the holder's dependents take while other calls to them wait. The rule is
+// that of a draining replica, for all dependents together.
+func (p *groupPass) nestedCallsOfDependents(holder *Member) wire.NestedCalls {
+	switch {
+	case p.turn.phase < drainingDependents || holder.RequestedReplicas == 0:
+		return wire.NestedCalls_NESTED_CALLS_UNSPECIFIED
+	case p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], hasEarlierWork):
+		return wire.NestedCalls_NESTED_CALLS_FROM_ALL
+	default:
+		return wire.NestedCalls_NESTED_CALLS_FROM_DRAINING
+	}
 }
 
 // findRunningJob returns a job with a run in progress that depends on the holder, directly or not, or "". A holder

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Turn is what the exclusive groups require of one function in one pass. The zero value requires nothing.
@@ -23,6 +24,11 @@ type Turn struct {
 	IdleCheckAfter time.Time
 	// HoldsBackJobs is true if job runs that depend on the function must not begin before the member's next turn.
 	HoldsBackJobs bool
+	// Dependents are the functions that depend on it, if it is a yielding holder.
+	Dependents []*Function
+	// NestedCalls says whose calls the function takes while others wait, because a dependency is yielding.
+	NestedCalls             wire.NestedCalls
+	nestedCallsOfDependents wire.NestedCalls
 
 	group            string   // empty if the function is not a member itself
 	yieldsTo         string   // the member for which it must stop
@@ -36,9 +42,13 @@ type Turn struct {
 // Yields reports whether the function must stop for another member of its group.
 func (t Turn) Yields() bool { return t.yieldsTo != "" }
 
+// DependentsDrainSince returns since when new calls to the Dependents are held back.
+func (t Turn) DependentsDrainSince() time.Time { return t.handover.drainStartedAt }
+
 // withDependency returns t, the Turn of a function that depends on the member m, adjusted to m's Turn.
 func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	t.Holder = cmp.Or(t.Holder, memberTurn.Holder)
+	t.NestedCalls = max(t.NestedCalls, memberTurn.nestedCallsOfDependents)
 	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
 	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
 		!m.isStartOverdue(now)

@@ -44,6 +44,8 @@ type Load struct {
 	// Standing counts the standing connections among InFlight, and Silent the silent WebSockets and event streams
 	// among those.
 	Standing, Silent int
+	// Admitted counts the calls among InFlight that were taken although new calls are held back.
+	Admitted int
 	// RefusingReplicas names the ready replicas that refuse an edge's connections.
 	RefusingReplicas []string
 	// BacklogFullReplicas names the ready replicas whose accept backlog is full.
@@ -200,6 +202,7 @@ func (l *Loads) ByFunction() map[string]Load {
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
 			sum.Standing += int(f.load.GetStanding())
+			sum.Admitted += int(f.load.GetAdmitted())
 			sum.Silent += int(f.load.GetSilent())
 			sum.Connections += int(f.load.GetConnections())
 			// "Parked" is the protocol's name for calls that wait for a replica.

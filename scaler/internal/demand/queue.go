@@ -33,10 +33,11 @@ type QueueDemand struct {
 }
 
 type queueEntry struct {
-	calls      AsyncCalls
-	raftTerm   uint64
-	sequence   uint64
-	receivedAt time.Time
+	calls           AsyncCalls
+	workingReplicas []string
+	raftTerm        uint64
+	sequence        uint64
+	receivedAt      time.Time
 }
 
 // NewQueueDemand returns an empty QueueDemand.
@@ -67,6 +68,7 @@ func (q *QueueDemand) Apply(now time.Time, report *wire.DemandReport) bool {
 		}
 		q.functions[f.GetFunction()] = &queueEntry{
 			calls: newAsyncCalls(now, f), raftTerm: term, sequence: sequence, receivedAt: now,
+			workingReplicas: f.GetWorkingReplicas(),
 		}
 	}
 	if report.GetFull() {
@@ -116,6 +118,16 @@ func (q *QueueDemand) ForFunction(name string) AsyncCalls {
 	return AsyncCalls{}
 }
 
+// WorkingReplicas returns the replicas of a function that have calls which are running or await their callback.
+func (q *QueueDemand) WorkingReplicas(name string) []string {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if f := q.functions[name]; f != nil {
+		return f.workingReplicas
+	}
+	return nil
+}
+
 // HasFullReport reports whether a full report has been received.
 func (q *QueueDemand) HasFullReport() bool {
 	q.mu.Lock()
@@ -140,6 +152,7 @@ func (q *QueueDemand) ApplySnapshot(requestedAt, now time.Time, report *wire.Dem
 		if q.functions[f.GetFunction()] == nil && len(q.functions) < maxFunctions {
 			q.functions[f.GetFunction()] = &queueEntry{
 				calls: newAsyncCalls(now, f), raftTerm: report.GetTerm(), sequence: q.sequence, receivedAt: now,
+				workingReplicas: f.GetWorkingReplicas(),
 			}
 		}
 	}

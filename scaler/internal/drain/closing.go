@@ -46,7 +46,7 @@ func (d *Drain) closeEarly(previous *Drain, in Input) {
 
 // hasEarlierRequests reports whether a request or async attempt from before the drain may be in progress on a victim.
 func (d *Drain) hasEarlierRequests(victim Victim, in Input) bool {
-	if in.AwaitsCallbacks || d.PublishedVersion == (Version{}) {
+	if in.awaitsCallbacks(victim) || d.takesNested(victim) || d.PublishedVersion == (Version{}) {
 		return true
 	}
 	return slices.ContainsFunc(in.LiveEdges, func(edge string) bool {

@@ -49,6 +49,19 @@ func (c Cut) Describe(reason Reason) string {
 	}
 }
 
+// DescribeForDependent is like Describe for requests or connections of a function that depends on the victim.
+func (c Cut) DescribeForDependent(reason Reason, dependent string) string {
+	work := countOf(c.Count, "request") + " in progress, " + c.Limit.describeCut()
+	if c.Kind == CutConnections {
+		work = countOf(c.Count, "standing connection") + " in use, " + c.Limit.describeClosing()
+	}
+	return fmt.Sprintf("%s was stopped for %s while %s, which depends on it, had %s", c.Victim.Name, reason, dependent,
+		work)
+}
+
+// WatchNotice describes the only stop that an agent decides by itself.
+func WatchNotice() string { return Cut{Limit: LimitsFor(Watch, Timeouts{}).Requests}.Notice(Watch) }
+
 // Notice returns the text for the caller of a request that fails because of the cut.
 func (c Cut) Notice(reason Reason) string {
 	return fmt.Sprintf("SlimFaas stopped the replica for %s %s", reason, c.Limit.describeCut())
@@ -57,6 +70,10 @@ func (c Cut) Notice(reason Reason) string {
 func (l Limit) describeCut() string {
 	if l.Setting == settingForce {
 		return "without waiting; omit " + settingForce + " to wait"
+	}
+	if l.Setting == settingWatch {
+		return fmt.Sprintf("after at most %s; set %s in the manifest to exclude the function",
+			typed.FormatDuration(l.Timeout), l.Setting)
 	}
 	return fmt.Sprintf("after a drain of %s; raise %s to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
 }
@@ -84,7 +101,7 @@ func (d *Drain) recordStop(in Input) {
 		if work.requests() > 0 {
 			d.Cuts = append(d.Cuts, Cut{victim, CutRequests, work.requests(), in.Limits.Requests})
 		}
-		if in.AwaitsCallbacks {
+		if in.awaitsCallbacks(victim) {
 			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutCallbacks, Limit: in.Limits.Requests})
 		}
 	}

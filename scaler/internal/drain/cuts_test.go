@@ -34,6 +34,7 @@ func TestRequestOutlastsTheLimitOfConnections(t *testing.T) {
 	groupSwitchScript(t).edgesReport(v, 1, 2).advanceClock(time.Minute).rereadEdgeList().
 		step(drain.Wait, "(1 request, 2 standing connections), for up to 5m (SCALER_DRAIN_TIMEOUT)", v).
 		expectClosure(v, drain.CloseNone, 4*time.Minute).expectCuts().
+		edgesReport(v, 0, 2).step(drain.Publish, "", v). // nested calls end
 		edgesReport(v, 0, 2).step(drain.Wait, "the edges to close", v).
 		expectCuts("closed 2 standing connections to fn-hello-0 for a switch in its exclusive group after at least 30s; "+
 			"raise SCALER_IDLE_DRAIN_TIMEOUT to wait longer, but it then limits requests too").
@@ -43,7 +44,8 @@ func TestRequestOutlastsTheLimitOfConnections(t *testing.T) {
 func TestCutRequestIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	v := victim(0)
-	groupSwitchScript(t).edgesReport(v, 1, 0).advanceClock(5*time.Minute).rereadEdgeList().step(drain.Stop, "", v).
+	groupSwitchScript(t).edgesReport(v, 1, 0).advanceClock(5*time.Minute).step(drain.Publish, "", v).
+		edgesReport(v, 1, 0).rereadEdgeList().step(drain.Stop, "", v).
 		expectCuts("fn-hello-0 was stopped for a switch in its exclusive group with 1 request in progress after a drain "+
 			"of 5m; raise SCALER_DRAIN_TIMEOUT to wait longer").
 		step(drain.Stop, "", v).expectCuts()
@@ -56,7 +58,7 @@ func TestSilenceCountsOnlyWithoutOtherWork(t *testing.T) {
 	s.in.NeedsIdleCheck = true
 	s.in.Replicas[0].IdlePassedAt = s.now
 	s.edgesReport(v, 1, 1).step(drain.Wait, "2 open", v).expectClosure(v, drain.CloseNone, 30*time.Second).
-		advanceClock(time.Second).edgesReport(v, 0, 1).
+		advanceClock(time.Second).edgesReport(v, 0, 1).step(drain.Publish, "", v).edgesReport(v, 0, 1).
 		step(drain.Wait, "1 open", v).expectClosure(v, drain.CloseNone, 29*time.Second) // the check is older
 	s.in.Replicas[0].IdlePassedAt = s.now
 	s.step(drain.Wait, "1 open", v).expectClosure(v, drain.CloseSilent, 29*time.Second)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Version is the version of a record in the function table.
@@ -33,6 +35,8 @@ type Replica struct {
 	IsReady bool
 	// OpenCalls is the number of calls that edges report on it. It is used only to choose victims.
 	OpenCalls int
+	// AwaitsCallbacks is true if it has accepted async calls with 202, and has yet to report their results.
+	AwaitsCallbacks bool
 	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
 	IsBeingReplaced bool
 	// MayBeWorking is true if it has not passed its idle check, so that it is chosen last.
@@ -66,8 +70,12 @@ type Drain struct {
 	Closures     map[Victim]Closure
 	closingSince time.Time // when a victim last got CloseAll
 	// KeepsSessions has the victims that still take the requests of their sessions. It is published with them.
-	KeepsSessions   map[Victim]bool
-	sessionsEndedAt map[Victim]time.Time
+	KeepsSessions map[Victim]bool
+	// NestedCalls has the victims that still take nested calls. It is published with them.
+	NestedCalls   map[Victim]wire.NestedCalls
+	nestedEndedAt map[Victim]time.Time
+	// lastAdmissionAt is until when each victim took requests of its sessions, or calls of all functions.
+	lastAdmissionAt map[Victim]time.Time
 	// Cuts lists the work that this step has decided to end.
 	Cuts    []Cut
 	stopped []Victim // victims whose stop has been asked for
@@ -143,7 +151,8 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	next := &Drain{
 		StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{},
 		Closures: map[Victim]Closure{}, RequestsEndedAt: map[Victim]time.Time{},
-		KeepsSessions: map[Victim]bool{}, sessionsEndedAt: map[Victim]time.Time{},
+		KeepsSessions: map[Victim]bool{}, lastAdmissionAt: map[Victim]time.Time{},
+		NestedCalls: map[Victim]wire.NestedCalls{}, nestedEndedAt: map[Victim]time.Time{},
 	}
 	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
@@ -170,6 +179,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 		next.PublishedVersion = d.PublishedVersion
 	}
 	next.updateSessions(cmp.Or(d, &Drain{}), in)
+	next.updateNested(cmp.Or(d, &Drain{}), in)
 	next.closeEarly(cmp.Or(d, &Drain{}), in)
 	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable

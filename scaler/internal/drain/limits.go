@@ -1,6 +1,10 @@
 package drain
 
-import "time"
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
 
 // Reason is why replicas are stopped.
 type Reason int
@@ -14,13 +18,14 @@ const (
 	Pause
 	Override // an operator has set a lower replica count
 	Autoscale
+	Watch // slimfaas up --watch has seen a file change
 )
 
 // String names the reason so that it can follow the word "for".
 func (r Reason) String() string {
 	return [...]string{
 		Sleep: "sleep", GroupSwitch: "a switch in its exclusive group", Restart: "a restart", RollingRestart: "a restart",
-		Pause: "a pause", Override: "a scale-in by an operator", Autoscale: "autoscaling",
+		Pause: "a pause", Override: "a scale-in by an operator", Autoscale: "autoscaling", Watch: "a restart by --watch",
 	}[r]
 }
 
@@ -41,6 +46,7 @@ const (
 	settingManual  = "SCALER_DRAIN_TIMEOUT"
 	settingTimeout = "--timeout"
 	settingForce   = "--force"
+	settingWatch   = "watch: false"
 )
 
 // Limit is how long a drain waits for one kind of work. The zero value is no limit.
@@ -69,7 +75,7 @@ func limitOf(timeout time.Duration, setting string) Limit {
 type Limits struct {
 	// Requests applies to requests and async attempts.
 	Requests Limit
-	// Admitted, if not zero, extends Requests for the requests of sessions that a victim has admitted during the drain.
+	// Admitted, if not zero, extends Requests for the requests that a victim has admitted during the drain.
 	// It counts from the last admission.
 	Admitted time.Duration
 	// Connections applies to standing connections, which have no end of their own: upgraded connections, event
@@ -80,6 +86,8 @@ type Limits struct {
 	// ClosesSilent is true if WebSockets and event streams are closed as soon as they fall silent, once the replica
 	// has no request and passes its idle check.
 	ClosesSilent bool
+	// AdmitsNested is true if victims take nested calls, because no replica remains and a call does not cancel the drain.
+	AdmitsNested bool
 }
 
 // LimitsFor returns the limits of a drain. It is the only place that decides how long work may delay a stop.
@@ -88,7 +96,10 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 	manual := limitOf(timeouts.Manual, settingManual)
 	isCommand := reason == Restart || reason == RollingRestart || reason == Pause
 	limits := Limits{Requests: manual, Connections: manual, ClosesSilent: isCommand || reason == GroupSwitch}
+	limits.AdmitsNested = reason == Restart || reason == Pause || reason == GroupSwitch
 	switch {
+	case reason == Watch: // the supervisor times this drain itself, so that it works without a scaler
+		return Limits{Requests: Limit{wire.WatchDrainTimeout, settingWatch}, Connections: Limit{0, settingWatch}}
 	case isCommand && timeouts.Operator != nil:
 		limits.Requests = Limit{*timeouts.Operator, settingTimeout}
 		if *timeouts.Operator == 0 {

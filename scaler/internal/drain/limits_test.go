@@ -16,6 +16,7 @@ func TestLimitsFor(t *testing.T) {
 		short    = drain.Limit{Timeout: time.Second, Setting: "SCALER_DRAIN_TIMEOUT"}
 		operator = drain.Limit{Timeout: time.Hour, Setting: "--timeout"}
 		force    = drain.Limit{Setting: "--force"}
+		watch    = drain.Limit{Timeout: 2 * time.Second, Setting: "watch: false"}
 
 		defaults     = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout}
 		explicitIdle = drain.Timeouts{Idle: idle.Timeout, IdleIsExplicit: true, Manual: manual.Timeout}
@@ -38,6 +39,7 @@ func TestLimitsFor(t *testing.T) {
 		{drain.Pause, defaults, manual, manual, none, true},
 		{drain.Override, defaults, manual, manual, none, false},
 		{drain.Autoscale, defaults, none, none, manual, false},
+		{drain.Watch, defaults, watch, drain.Limit{Setting: watch.Setting}, none, false},
 
 		{drain.Sleep, explicitIdle, idle, idle, none, false},
 		{drain.GroupSwitch, explicitIdle, idle, idle, none, true},
@@ -61,6 +63,7 @@ func TestLimitsFor(t *testing.T) {
 		want := drain.Limits{
 			Requests: c.requests, Connections: c.connections, Upgraded: c.upgraded, ClosesSilent: c.closesSilent,
 		}
+		want.AdmitsNested = c.reason == drain.Restart || c.reason == drain.Pause || c.reason == drain.GroupSwitch
 		if c.requests == manual {
 			want.Admitted = manual.Timeout
 		}

@@ -19,11 +19,11 @@ func (d *Drain) updateSessions(previous *Drain, in Input) {
 		wasKept := previous.KeepsSessions[victim]
 		switch {
 		case !wasKept && slices.Contains(previous.Victims, victim):
-			d.sessionsEndedAt[victim] = previous.sessionsEndedAt[victim]
+			d.lastAdmissionAt[victim] = previous.lastAdmissionAt[victim]
 		case d.mayKeepSessions(victim, in):
 			d.KeepsSessions[victim] = true
 		case wasKept:
-			d.sessionsEndedAt[victim] = in.Now
+			d.lastAdmissionAt[victim] = in.Now
 			haveEnded = true
 		}
 	}
@@ -51,6 +51,6 @@ func (d *Drain) mayKeepSessions(victim Victim, in Input) bool {
 
 // awaitsAdmitted reports whether the requests that the victim has admitted are within their own limit.
 func (d *Drain) awaitsAdmitted(victim Victim, in Input) bool {
-	endedAt := cmp.Or(d.sessionsEndedAt[victim], in.Now)
+	endedAt := cmp.Or(d.lastAdmissionAt[victim], in.Now)
 	return in.Limits.Admitted > 0 && !d.hasPassed(endedAt.Add(in.Limits.Admitted), in.Now)
 }

@@ -12,6 +12,10 @@ import (
 // requests returns how many of the open calls are requests or async attempts.
 func (r Report) requests() int { return max(r.OpenCalls-r.Connections, 0) }
 
+func (in Input) awaitsCallbacks(victim Victim) bool {
+	return in.AwaitsCallbacks || findReplica(in.Replicas, victim).AwaitsCallbacks
+}
+
 // totalWork adds up the counts that the live edges report for a victim.
 func totalWork(victim Victim, in Input) (total Report) {
 	for _, edge := range in.LiveEdges {
@@ -51,9 +55,9 @@ func (d *Drain) blockingWork(victim Victim, in Input) string {
 	awaitsRequests := !d.isOverdue(victim, in.Limits.Requests, in)
 	awaitsConnections := !d.isOverdue(victim, in.Limits.Connections, in)
 	// Even a forced stop needs the edges' reports, in order to close connections first and to say what it cuts.
-	awaitsEdges := awaitsConnections ||
+	awaitsEdges := awaitsConnections || !d.hasPassed(d.nestedEndedAt[victim].Add(closeTimeout), in.Now) ||
 		(!in.LimitsStartAt.IsZero() && !d.hasPassed(d.ChosenAt[victim].Add(closeTimeout), in.Now))
-	if in.AwaitsCallbacks && awaitsRequests {
+	if in.awaitsCallbacks(victim) && awaitsRequests {
 		return "the callbacks of async calls" + in.Limits.Requests.describeWait()
 	}
 	for _, edge := range in.LiveEdges {
@@ -68,8 +72,8 @@ func (d *Drain) blockingWork(victim Victim, in Input) string {
 			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()
 		}
 	}
-	if d.KeepsSessions[victim] { // a report has changed during this step
-		return "the sessions on " + victim.Name
+	if d.KeepsSessions[victim] || d.takesNested(victim) { // a report has changed during this step
+		return "the last requests on " + victim.Name
 	}
 	return ""
 }

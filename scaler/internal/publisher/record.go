@@ -3,15 +3,13 @@
 package publisher
 
 import (
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// WatchRestart describes the only stop that an agent decides by itself, and the setting that prevents it.
-const WatchRestart = "a restart by --watch; set watch: false in the manifest to exclude the function"
 
 // BuildRecord builds a function's record, without a version. reason explains requestedReplicas to users, and
 // unavailableReasons explain why no replica accepts calls. isDraining reports whether a replica must receive
@@ -79,7 +77,7 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 	}
 	if r.AwaitsDisconnect {
 		replica.Closure = wire.Closure_CLOSURE_ALL
-		replica.StopNotice = "SlimFaas stopped the replica for " + WatchRestart
+		replica.StopNotice = drain.WatchNotice()
 	}
 	replica.Probe, replica.Startup = selectProbes(spec, r)
 	switch r.Phase {

@@ -118,7 +118,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		return processOutcome{reason: err.Error()}
 	}
 	listeners.process = p
-	// The instance ID distinguishes successive processes of the same replica.
+	// The instance ID distinguishes successive processes of the same replica. Edges read the PID from it.
 	instance := f.newInstanceID(p.PID)
 	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
 	m := f.newMonitor(w, r, p.StartedAt)

@@ -8,11 +8,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// restartDrainTimeout is how long Restart lets open requests finish. It is short, because a developer is
-// waiting, and an event stream would never finish.
-const restartDrainTimeout = time.Second
 
 // Restart replaces all replicas of a function, including those that are waiting after a crash.
 // New requests wait for the replacements. A sleeping function stays asleep.
@@ -29,7 +26,7 @@ func (f *Fleet) Restart(name string) error {
 		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, localapi.ErrInvalid)
 	}
 	for _, r := range w.activeReplicas() {
-		r.drainTimeout = restartDrainTimeout
+		r.drainTimeout = wire.WatchDrainTimeout
 		r.status.AwaitsDisconnect = true
 		r.requestStop()
 	}

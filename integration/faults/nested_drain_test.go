@@ -1,0 +1,120 @@
+package faults
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// A nestedCase is a request that passes through a chain of functions while one function is being stopped.
+type nestedCase struct {
+	stopped      string
+	method, path string // of the request that causes the stop
+	chain        []string
+}
+
+// The drain timeout is an hour, so a drain in this test ends only if its requests do.
+func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
+	harness.LimitedParallel(t)
+	records := harness.NewRecords(t)
+	var functions []harness.Function
+	add := func(name string, annotations map[string]string) {
+		functions = append(functions, harness.Function{
+			Name: name, Env: map[string]string{"RECORD_END": "1"}, Annotations: annotations,
+		})
+	}
+	add("relay", nil)
+	add("restarted", nil)
+	add("paused", map[string]string{"NumberParallelRequestPerPodSync": "20"})
+	for _, name := range []string{"llm", "db"} {
+		group := map[string]string{"ExclusiveGroup": name, "ExclusiveMinStay": "1s", "ExclusiveMaxWait": "1s"}
+		add(name, group)
+		add(name+"-rival", group)
+		add(name+"-ui", map[string]string{"DependsOn": name})
+	}
+	stack := cluster.Start(t, cluster.Options{
+		Edges: 2, Queues: 1, Env: []string{"SCALER_DRAIN_TIMEOUT=1h"}, Functions: records.FunctionsYAML(functions...),
+	})
+	var cases sync.WaitGroup
+	for _, c := range []nestedCase{
+		{"restarted", "POST", "/restart/restarted", []string{"restarted", "restarted", "relay", "restarted"}},
+		{"paused", "PUT", "/pause/paused", []string{"paused", "paused", "relay", "paused"}},
+		{"llm", "POST", "/async-function/llm-rival/", []string{"llm", "llm", "llm-ui", "relay", "llm"}},
+		{"db", "POST", "/async-function/db-rival/", []string{"db-ui", "db-ui", "relay", "db-ui", "db"}},
+	} {
+		cases.Go(func() { t.Run(c.stopped, func(t *testing.T) { c.run(t, stack.With(t), records) }) })
+	}
+	cases.Wait()
+}
+
+// chainURL returns a URL that calls the functions one from the other, through alternating edges.
+func chainURL(c *cluster.Cluster, functions ...string) (target string) {
+	for i, name := range slices.Backward(functions) {
+		target = c.URL(i%2) + "/function/" + name + "/?ms=30&call=" + url.QueryEscape(target)
+	}
+	return target
+}
+
+func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Records) {
+	get := func(target string) string {
+		request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, target, nil)
+		response, err := cluster.Client.Transport.RoundTrip(request) // without a timeout
+		if err != nil {
+			return err.Error()
+		}
+		defer response.Body.Close()
+		return response.Status
+	}
+	first := n.chain[0]
+	if status := get(chainURL(c, n.chain...)); status != "200 OK" {
+		t.Fatalf("without a drain: %s", status)
+	}
+	gate := filepath.Join(t.TempDir(), "gate")
+	result := make(chan string, 1)
+	go func() { result <- get(chainURL(c, n.chain...) + "&until=" + url.QueryEscape(gate)) }()
+	awaitRecord := func(description, function string, matches func(harness.Record) bool) {
+		c.Eventually(time.Minute, description, func() error {
+			if !slices.ContainsFunc(records.All(t, function), matches) {
+				return fmt.Errorf("%s has not recorded it", function)
+			}
+			return nil
+		})
+	}
+	awaitRecord("the request begins", first, func(r harness.Record) bool { return strings.Contains(r.URI, "until=") })
+	earlier := records.All(t, n.stopped)
+	pid := earlier[len(earlier)-1].PID
+	if status, body, err := c.Do(0, n.method, n.path, nil, nil); err != nil || status >= 300 {
+		t.Fatalf("%s: %d %s %v", n.path, status, body, err)
+	}
+	for edgeIndex := range 2 {
+		c.Eventually(time.Minute, "callers that are no function are held back", func() error {
+			status, body, err := c.Do(edgeIndex, "GET", "/function/"+first+"/", http.Header{"Prefer": {"wait=0"}}, nil)
+			return harness.CheckStatus(status, http.StatusServiceUnavailable, body, err)
+		})
+	}
+
+	var steadyCallers sync.WaitGroup
+	t.Cleanup(steadyCallers.Wait)
+	for range 3 {
+		steadyCallers.Go(func() {
+			for t.Context().Err() == nil {
+				get(chainURL(c, "relay", first, first))
+			}
+		})
+	}
+	harness.Must(t, os.WriteFile(gate, nil, 0o600))
+	if status := harness.Receive(t, result); status != "200 OK" {
+		t.Errorf("the request in progress got %s", status)
+	}
+	awaitRecord("the replica stops", n.stopped, func(r harness.Record) bool { return r.Phase == "term" && r.PID == pid })
+}
