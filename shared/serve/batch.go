@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"sync"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 const (
@@ -27,7 +25,6 @@ var batchBuffers = sync.Pool{New: func() any { return new([maxBatchBytes]byte) }
 // until its deadline.
 type batchingConn struct {
 	*conn
-	rawSocket net.Conn // conn.TCPConn with raw system calls
 
 	mu       sync.Mutex // guards the fields below, and is held while the socket is written
 	batch    []byte     // from batchBuffers; nil if nothing is held back
@@ -35,7 +32,8 @@ type batchingConn struct {
 }
 
 func newBatchingConn(c *conn) *batchingConn {
-	c.batching = &batchingConn{conn: c, rawSocket: socket.WithRawSyscalls(c.TCPConn)}
+	c.useRawSyscalls()
+	c.batching = &batchingConn{conn: c}
 	return c.batching
 }
 
@@ -77,8 +75,12 @@ func (b *batchingConn) flush() {
 
 // send writes the batch followed by p. b.mu must be held.
 func (b *batchingConn) send(p []byte) {
-	pieces := net.Buffers{b.batch, p}
-	_, b.writeErr = pieces.WriteTo(b.TCPConn)
+	if len(p) == 0 {
+		_, b.writeErr = b.rawSocket.Write(b.batch)
+	} else {
+		pieces := net.Buffers{b.batch, p}
+		_, b.writeErr = pieces.WriteTo(b.TCPConn)
+	}
 	if b.batch != nil {
 		batchBuffers.Put((*[maxBatchBytes]byte)(b.batch[:maxBatchBytes]))
 		b.batch = nil

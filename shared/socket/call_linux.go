@@ -5,17 +5,21 @@ package socket
 import (
 	"syscall"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
-func read(fd uintptr, p []byte) (int, error) { return rawSyscall(syscall.SYS_READ, fd, p) }
+// recvfrom and sendto skip the checks that the kernel makes for files in read and write.
 
-func write(fd uintptr, p []byte) (int, error) { return rawSyscall(syscall.SYS_WRITE, fd, p) }
+func read(fd uintptr, p []byte) (int, error) { return rawSyscall(unix.SYS_RECVFROM, fd, p) }
 
-// rawSyscall makes the system call with the number trap (read or write) on the non-blocking socket fd,
+func write(fd uintptr, p []byte) (int, error) { return rawSyscall(unix.SYS_SENDTO, fd, p) }
+
+// rawSyscall makes the system call with the number trap (recvfrom or sendto) on the non-blocking socket fd,
 // without notifying the Go scheduler. p must not be empty.
 func rawSyscall(trap, fd uintptr, p []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall(trap, fd,
-		uintptr(unsafe.Pointer(&p[0])), uintptr(len(p))) //nolint:gosec // the kernel accesses at most len(p) bytes
+	n, _, errno := syscall.RawSyscall6(trap, fd,
+		uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)), 0, 0, 0) //nolint:gosec // the kernel accesses at most len(p) bytes
 	if errno != 0 {
 		return 0, errno
 	}
