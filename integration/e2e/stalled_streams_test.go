@@ -177,17 +177,17 @@ func TestOneCallerHolds250StalledUploads(t *testing.T) {
 
 func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
-		testStalledStreams(t, 200, 4, 400)
+		testStalledStreams(t, 200, 4)
 		return
 	}
-	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, 2000, 40, 400) })
-	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, 2000, 400, 400) })
-	// These take 140 MiB while idle, and each gRPC call needs its own connection to the replica.
-	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, 2000, 4000, 700) })
+	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, 2000, 40) })
+	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, 2000, 400) })
+	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, 2000, 4000) })
 }
 
 // testStalledStreams offers gRPC responses that nobody reads, and as many uploads to a function that never starts.
-func testStalledStreams(t *testing.T, streamsPerKind, connCount, maxMiB int) {
+func testStalledStreams(t *testing.T, streamsPerKind, connCount int) {
+	const maxMiB = 400
 	f := startStallFixture(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var streams sync.WaitGroup

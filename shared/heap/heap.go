@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 const (
@@ -23,7 +25,15 @@ const (
 	// maxPercent is the GOGC at which Go's minimum heap size, which is 4 MiB by default and scales with GOGC,
 	// reaches minHeadroomBytes.
 	maxPercent = defaultPercent * minHeadroomBytes / (4 << 20)
+
+	// For conserveDuration after a call of Conserve, GOGC is conservePercent, or what gives conserveHeadroomBytes.
+	conserveDuration      = 5 * time.Second
+	conservePercent       = 8
+	conserveHeadroomBytes = minHeadroomBytes / 2
 )
+
+// currentTuner is the tuner that was started last, or nil.
+var currentTuner atomic.Pointer[gcTuner]
 
 // EnsureHeadroom keeps the headroom at 32 MiB or more until release is called. Without it, a busy queue node
 // with a live heap of a few megabytes spends a fifth of its CPU time collecting garbage.
@@ -38,12 +48,30 @@ func EnsureHeadroom() (release func()) { return startTuner(false) }
 // headroom exceeds both 32 MiB and Go's default only up to three times the part of the heap that has pointers.
 func EnsureHeadroomForBuffers() (release func()) { return startTuner(true) }
 
+// Conserve trades CPU time for memory during the next five seconds, by lowering the headroom to 8 % or 16 MiB,
+// whichever is more. Call it whenever work is refused for lack of memory. It does nothing unless EnsureHeadroom or
+// EnsureHeadroomForBuffers is in effect.
+func Conserve() {
+	g := currentTuner.Load()
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	wasConserving := time.Now().Before(g.conserveUntil)
+	g.conserveUntil = time.Now().Add(conserveDuration)
+	if !wasConserving && !g.released {
+		g.adjust()
+	}
+}
+
 func startTuner(discountsBuffers bool) (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
 	tuner := &gcTuner{gcPercent: defaultPercent, discountsBuffers: discountsBuffers}
 	tuner.adjustAndRearm()
+	currentTuner.Store(tuner)
 	return tuner.release
 }
 
@@ -51,8 +79,9 @@ func startTuner(discountsBuffers bool) (release func()) {
 type gcTuner struct {
 	discountsBuffers bool // see EnsureHeadroomForBuffers
 
-	mu        sync.Mutex
-	gcPercent int
+	mu            sync.Mutex
+	gcPercent     int
+	conserveUntil time.Time
 	// released is true once tuning has stopped and Go's default has been restored.
 	released bool
 }
@@ -65,15 +94,23 @@ func (g *gcTuner) adjustAndRearm() {
 	if g.released {
 		return
 	}
+	g.adjust()
+	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
+	runtime.AddCleanup(new([16]byte), (*gcTuner).adjustAndRearm, g)
+}
+
+// adjust sets the GC percentage for the current live heap. g.mu must be held.
+func (g *gcTuner) adjust() {
 	live := max(liveBytes(), 1)
-	if g.discountsBuffers {
+	switch {
+	case time.Now().Before(g.conserveUntil):
+		g.setPercent(int(min(max(conservePercent, conserveHeadroomBytes*defaultPercent/live), maxPercent)))
+	case g.discountsBuffers:
 		g.setPercent(gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes"))))
-	} else {
+	default:
 		maxHeadroom := max(maxBoostedHeadroomBytes, readMetric("/gc/scan/total:bytes"))
 		g.setPercent(min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/live)+1))
 	}
-	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
-	runtime.AddCleanup(new([16]byte), (*gcTuner).adjustAndRearm, g)
 }
 
 func (g *gcTuner) release() {

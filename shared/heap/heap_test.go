@@ -80,6 +80,26 @@ func TestOnlyPointersRaiseHeadroomForBuffers(t *testing.T) {
 	runtime.KeepAlive(buffer)
 }
 
+func TestConserveLowersHeadroomForAWhile(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer EnsureHeadroom()()
+	buffer := make([]byte, maxBoostedHeadroomBytes)
+	runtime.GC()
+	waitForGoal(t, "the live heap plus conserveHeadroom", func(goal, live uint64) bool {
+		Conserve()
+		return goal-live <= conserveHeadroomBytes*12/10
+	})
+	tuner := currentTuner.Load()
+	tuner.mu.Lock()
+	tuner.conserveUntil = time.Now()
+	tuner.mu.Unlock()
+	waitForGoal(t, "the usual one", func(goal, live uint64) bool {
+		runtime.GC()
+		return goal-live > minHeadroomBytes
+	})
+	runtime.KeepAlive(buffer)
+}
+
 func TestGOGCDisablesTuning(t *testing.T) {
 	t.Setenv("GOGC", "50")
 	goalBefore := heapGoal()

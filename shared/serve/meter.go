@@ -3,19 +3,37 @@ package serve
 import (
 	"bytes"
 	"io"
+	"net"
 	"net/http"
+	"net/netip"
 )
 
-// socketReader reads the socket of a conn.
+// HTTP2Socket is the reader that Options.MeterHTTP2 is called with.
+type HTTP2Socket interface {
+	io.Reader
+	// Peer returns the client's address.
+	Peer() netip.Addr
+	// IsIdle reports whether the connection has received its preface and has no open stream.
+	IsIdle() bool
+}
+
+// socketReader is the HTTP2Socket of a conn.
 type socketReader conn
 
 func (r *socketReader) Read(p []byte) (int, error) { return (*conn)(r).readSocket(p) }
+
+func (r *socketReader) Peer() netip.Addr {
+	addr, _ := r.remoteAddr.(*net.TCPAddr)
+	return addr.AddrPort().Addr().Unmap()
+}
+
+func (r *socketReader) IsIdle() bool { return r.bytesReadAtIdle.Load() >= 0 }
 
 // meterIfHTTP2 installs the reader of Options.MeterHTTP2. It must run before net/http gets the connection, which
 // receives request bodies before it calls the first handler.
 func (p *fastPath) meterIfHTTP2(c *conn) {
 	if p.server.options.MeterHTTP2 != nil && c.mayBeHTTP2() {
-		c.meter = p.server.options.MeterHTTP2((*socketReader)(c))
+		c.meter = p.server.options.MeterHTTP2(HTTP2Socket((*socketReader)(c)))
 	}
 }
 

@@ -54,6 +54,9 @@ func watch(stream *Stream, source io.ReadCloser, meter *Meter, cost int64, copyT
 }
 
 func (b *watchedBody) Read(p []byte) (n int, err error) {
+	if b.stream.isOnTrial() {
+		p = p[:min(len(p), trialFrameBytes)]
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.readCount++

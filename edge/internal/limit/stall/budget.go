@@ -4,7 +4,7 @@
 // that data until it is read. A stream is stalled while such data waits and nobody reads it: an upload during a
 // cold start, or a gRPC response whose caller has stopped reading. Each stalled stream counts as one window
 // against the edge's Budget. Streams that flow or are quiet count as nothing. A Meter bounds the data that
-// arrives before its stream is known to be stalled.
+// arrives before its stream is known to be stalled, and admission the number of connections with such streams.
 package stall
 
 import (
@@ -38,6 +38,7 @@ type Budget struct {
 	log          *slog.Logger
 	lastSequence atomic.Uint64
 	intake       *intake
+	admission    *admission
 
 	mu            sync.Mutex // guards all below
 	charges       map[*Stream]charge
@@ -56,7 +57,7 @@ type charge struct {
 // NewBudget returns a budget of maxBytes.
 func NewBudget(maxBytes int64, log *slog.Logger) *Budget {
 	return &Budget{
-		maxBytes: maxBytes, log: log, intake: newIntake(),
+		maxBytes: maxBytes, log: log, intake: newIntake(), admission: newAdmission(),
 		charges: map[*Stream]charge{}, bytesByCaller: map[quota.Caller]int64{},
 	}
 }

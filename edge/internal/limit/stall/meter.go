@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // allowanceBytes is how much unread data a connection may have while the intake is full. Streams that flow stay below
@@ -20,6 +21,8 @@ const allowanceBytes = minStalledBytes + 1<<10
 type Meter struct {
 	socket       io.Reader
 	intake       *intake
+	admission    *admission
+	trial        *trial // nil for a connection to a replica
 	hasAllowance notify.Signal
 
 	mu          sync.Mutex // guards all below
@@ -28,26 +31,39 @@ type Meter struct {
 	bodyCount   int // watched bodies that may receive data and do not count as stalled
 }
 
-// NewMeter returns a *Meter for a caller's connection. It fits serve.Options.MeterHTTP2.
-func (b *Budget) NewMeter(socket io.Reader) io.Reader { return b.newMeter(socket) }
+// NewMeter returns a *Meter for a caller's connection. It fits serve.Options.MeterHTTP2. During a burst, it waits for
+// the connection's admission, because the server may have read the first request already.
+func (b *Budget) NewMeter(socket io.Reader) io.Reader {
+	m := b.newMeter(socket)
+	if socket, ok := socket.(serve.HTTP2Socket); ok {
+		m.trial = &trial{admission: b.admission, socket: socket}
+		m.trial.awaitAdmission()
+	}
+	return m
+}
 
 func (b *Budget) newMeter(socket io.Reader) *Meter {
-	return &Meter{socket: socket, intake: b.intake, hasAllowance: notify.NewSignal()}
+	return &Meter{socket: socket, intake: b.intake, admission: b.admission, hasAllowance: notify.NewSignal()}
 }
 
 // NewReplicaMeter returns the Meter for a connection to a replica. It returns nil unless ctx derives from that of a
 // request that Open has returned.
 func NewReplicaMeter(ctx context.Context, socket io.Reader) *Meter {
 	if s, ok := ctx.Value(streamKey{}).(*Stream); ok {
+		s.budget.admission.recordDial()
 		return s.budget.newMeter(socket)
 	}
 	return nil
 }
 
-// Read implements io.Reader. It waits for at most one period of the intake before it reads the socket.
+// Read implements io.Reader. It waits for at most one period of the intake before it reads the socket, and during a
+// burst for admission afterwards.
 func (m *Meter) Read(p []byte) (int, error) {
 	m.awaitRoom()
 	n, err := m.socket.Read(p)
+	if m.trial != nil {
+		m.trial.afterRead(n)
+	}
 	m.add(int64(n), 0)
 	return n, err
 }
@@ -71,6 +87,7 @@ func (m *Meter) awaitRoom() {
 		if !isFull {
 			return
 		}
+		m.admission.burst.setFor(burstDuration)
 		select {
 		case <-m.hasAllowance:
 		case <-m.intake.hasRoom:

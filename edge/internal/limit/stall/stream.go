@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -23,12 +24,14 @@ type Stream struct {
 	sequence  uint64 // higher for newer streams
 	cancel    context.CancelCauseFunc
 	writer    http.ResponseWriter // must not be used after Close
+	trial     *trial              // of its connection, or nil
 	isEvicted atomic.Bool
 
 	mu                sync.Mutex // guards all below, and the isStalled of both bodies
 	caller            quota.Caller
 	request, response *watchedBody // nil if not watched
 	isClosed          bool
+	isUncounted       bool // it is part of trial.uncountedStreamCount
 }
 
 type streamKey struct{}
@@ -52,6 +55,13 @@ func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *S
 	ctx, cancel := context.WithCancelCause(r.Context())
 	s := &Stream{budget: b, sequence: b.lastSequence.Add(1), cancel: cancel, writer: w}
 	watched := r.WithContext(context.WithValue(ctx, streamKey{}, s))
+	meter, _ := serve.HTTP2Meter(r).(*Meter)
+	if meter != nil {
+		s.trial = meter.trial
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.updateTrial(false)
 	if !bodyMayStall(r.ContentLength) {
 		return watched, s
 	}
@@ -60,9 +70,6 @@ func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *S
 		cost = min(cost, r.ContentLength)
 	}
 	watched.Trailer = r.Trailer.Clone()
-	meter, _ := serve.HTTP2Meter(r).(*Meter)
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.request = watch(s, r.Body, meter, cost, func() { maps.Copy(watched.Trailer, r.Trailer) })
 	watched.Body = s.request
 	return watched, s
@@ -104,6 +111,7 @@ func WasEvicted(ctx context.Context) bool { return errors.Is(context.Cause(ctx),
 func (s *Stream) Close() {
 	s.mu.Lock()
 	s.isClosed = true
+	s.updateTrial(false)
 	s.mu.Unlock()
 	s.cancel(nil)
 	s.closeBodies()
@@ -127,9 +135,12 @@ func (s *Stream) updateCharge() {
 		}
 	}
 	s.budget.setCharge(s, c)
+	s.updateTrial(c.bytes > 0)
 }
 
 func (s *Stream) evict() {
+	s.budget.admission.recordEviction()
+	defer heap.Conserve()
 	s.cancel(errEvicted) // first, so that the closed bodies are not taken for a fault of the caller or the replica
 	s.closeBodies()
 	s.mu.Lock()
