@@ -209,7 +209,7 @@ var notLimits = map[string]string{
 	"It only changes how bytes are copied, and reaching it would exhaust the kernel's memory for sockets.": `
 		tcprelay.maxBulkBuffers tcprelay.maxPipes`,
 	"It only paces a burst over hundreds of HTTP/2 connections, as in TestStalledStreamsStayWithinBudget.": `
-		stall.maxTrials stall.maxAdmissionWait stall.burstDuration stall.burstDials stall.trialCheckInterval
+		stall.maxTrials stall.maxAdmissionWait stall.burstDuration stall.burstDials stall.trialCheckInterval stall.crowdSize
 		stall.trialDuration stall.longTrialDuration stall.exemptionDuration stall.frameHeaderBytes stall.trialFrameBytes`,
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
 	"It applies only if an HTTP/2 caller abandons an NTLM handshake, and then merely delays the next.": `

@@ -20,6 +20,7 @@ func (a *API) dispatchWithinStallBudget(w http.ResponseWriter, r *http.Request, 
 		if cause := recover(); cause != nil && cause != any(http.ErrAbortHandler) {
 			panic(cause)
 		}
+		stream.CloseConnIfCrowded()
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "Too many stalled streams",
 			RetryAfter: time.Second,

@@ -17,6 +17,8 @@ const (
 	burstDuration = 2 * time.Second
 	// burstDials is how many new connections to replicas within burstDuration are such a sign.
 	burstDials = 256
+	// crowdSize is how many connections must be waiting before those with a refused stream are closed.
+	crowdSize = 512
 )
 
 // admission paces idle connections during a burst. A call on a connection of its own takes up to 200 KiB by the time
@@ -27,6 +29,7 @@ const (
 type admission struct {
 	slots           chan struct{} // a semaphore of maxTrials
 	burst, evicting expiringFlag
+	waitingCount    atomic.Int64
 
 	mu            sync.Mutex // guards all below, and the lengths of the queues
 	queues        map[quota.Caller]*peerQueue
@@ -91,6 +94,7 @@ func (a *admission) resizeQueue(peer quota.Caller, delta int) *peerQueue {
 		queue = &peerQueue{head: make(chan struct{}, 1)}
 		a.queues[peer] = queue
 	}
+	a.waitingCount.Add(int64(delta))
 	queue.length += delta
 	if queue.length == 0 {
 		delete(a.queues, peer)

@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"net/http/httptest"
 	"net/netip"
 	"sync"
 	"testing"
@@ -80,6 +81,12 @@ func TestBurstIsAdmittedInTurns(t *testing.T) {
 	}
 }
 
+func refusalClosesConn(m *Meter) bool {
+	s := &Stream{trial: m.trial, writer: httptest.NewRecorder()}
+	s.CloseConnIfCrowded()
+	return s.writer.Header().Get("Connection") == "close"
+}
+
 func TestAdmissionIsFairAndBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(longTrialDuration) // for the trials to end
@@ -94,8 +101,14 @@ func TestAdmissionIsFairAndBounded(t *testing.T) {
 		if got := openOnEach(other, false); got > longTrialDuration {
 			t.Errorf("another address waited for %v, want at most one trial", got)
 		}
+		if !refusalClosesConn(other[0]) {
+			t.Error("a refusal leaves the connection open next to a crowd")
+		}
 		if got := <-crowdWait; got != maxAdmissionWait || len(b.admission.queues) > 0 {
 			t.Errorf("the crowd waited for %v, and left %d queues", got, len(b.admission.queues))
+		}
+		if refusalClosesConn(other[0]) {
+			t.Error("a refusal closes the connection although none is waiting")
 		}
 	})
 }

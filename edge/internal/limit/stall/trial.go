@@ -107,4 +107,13 @@ func (s *Stream) updateTrial(isStalled bool) {
 	}
 }
 
+// CloseConnIfCrowded makes the response of a refused stream close its connection gracefully, if many others are waiting
+// for admission. The connection would otherwise keep up to 80 KiB of buffers. Its other streams may finish.
+func (s *Stream) CloseConnIfCrowded() {
+	if s.trial != nil && s.trial.admission.waitingCount.Load() >= crowdSize {
+		s.writer.Header().Set("Connection", "close") // net/http sends GOAWAY instead
+		s.trial.exemption.setFor(exemptionDuration)  // a reader that waits would keep the buffers
+	}
+}
+
 func (s *Stream) isOnTrial() bool { return s.trial != nil && s.trial.isRunning.Load() }
