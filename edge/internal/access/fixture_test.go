@@ -3,7 +3,6 @@ package access_test
 import (
 	"bufio"
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -24,7 +23,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -133,7 +131,6 @@ func startEdge(t *testing.T, settings string) *edge {
 			if strings.Contains(settings, "keys") {
 				o.CallerKeys = openKeys(t, callerKey)
 			}
-			o.HealthIssues = func(context.Context) ([]health.Issue, bool) { return nil, true }
 		},
 		ConfigureCalls: func(h *call.Handler) { h.UpgradeSlots = newSlots() },
 		ConfigureServer: func(o *serve.Options) {

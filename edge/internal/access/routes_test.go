@@ -11,7 +11,16 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/events"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/dataapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
@@ -41,31 +50,35 @@ func (e *edge) registerRoutes(isOpen bool) {
 	}
 	stopped := make(chan struct{})
 	close(stopped)
-	e.API.HandleHealth(func() error { return nil }, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	e.API.HandleHome("1.0")
-	e.API.HandleWake(func(*replica.Function) {}, nil)
-	e.API.HandleDashboard(httpapi.DashboardRoutes{
-		StreamEvents: func(context.Context, func([]byte) error) error { return nil },
+	statusapi.RegisterHealth(e.API, func() error { return nil },
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	wakeapi.Register(e.API, func(*replica.Function) {}, nil)
+	statusapi.RegisterHome(e.API, &statusapi.Home{
+		Version: "1.0", HealthIssues: func(context.Context) ([]health.Issue, bool) { return nil, true },
+		Dashboard: &statusapi.Dashboard{
+			StreamEvents: func(context.Context, func([]byte) error) error { return nil },
+		},
 	})
-	e.API.HandleStatusStream(httpapi.StatusStream{
+	statusapi.RegisterStream(e.API, statusapi.Stream{
 		QueueLengths: func(context.Context) (map[string]uint64, error) { return map[string]uint64{}, nil },
 		StreamSlots:  newSlots(), Shutdown: stopped,
 	})
-	e.API.HandleData(httpapi.DataRoutes{
+	dataapi.Register(e.API, dataapi.Routes{
 		IsPublic: isOpen, ValueBudget: newBudget(), FileBudget: newBudget(), Log: discardLog,
 		SendToQueue: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
 			e.admittedAs = r.GetNamespace()
 			return &wire.DataResponse{Answer: answer(true)}, nil
 		},
 	})
-	e.API.HandleStreams(&httpapi.StreamRoutes{
+	streamRoutes := &streamapi.Routes{
 		IsAdministrationPublic: isOpen, Publish: e.publishMessage, SendToQueue: answerStreamRequest, Budget: newBudget(),
 		Log: discardLog,
-	})
-	e.workers = e.API.HandleWorkers(httpapi.WorkerRoutes{
+	}
+	streamapi.Register(e.API, streamRoutes)
+	e.workers = workerapi.Register(e.API, workerapi.Routes{
 		Accept: e.acceptWorker, AllowAnyone: isOpen, OnPublicListener: true,
 	})
-	e.registerAsync()
+	e.registerAsync(streamRoutes)
 	e.registerEvents()
 	e.registerJobs()
 }
@@ -103,9 +116,10 @@ func storedCall(id []byte) *wire.Call {
 	return call
 }
 
-func (e *edge) registerAsync() {
-	e.API.HandleAsync(httpapi.AsyncRoutes{
+func (e *edge) registerAsync(streamRoutes *streamapi.Routes) {
+	asyncapi.Register(e.API, asyncapi.Routes{
 		SubmissionBudget: newBudget(), MaxBodyBytes: 1 << 20, MaxKeylessDelay: time.Hour, Log: discardLog,
+		Streams: streamRoutes,
 		Enqueue: func(_ context.Context, _ string, _ *wire.StoredRequest, o message.CallOptions) (string, error) {
 			e.admittedAs = kindNames[o.CallerKind]
 			return anyID, nil
@@ -130,7 +144,7 @@ func (e *edge) registerEvents() {
 		Functions: e.Functions, Transport: pool, RecentDeliveries: &recent.AttemptLog{}, Log: discardLog,
 	})
 	e.t.Cleanup(publisher.Close)
-	e.API.HandleEvents(httpapi.EventRoutes{Publish: publisher.Publish, Budget: newBudget(), MaxBodyBytes: 1 << 20})
+	eventapi.Register(e.API, eventapi.Routes{Publish: publisher.Publish, Budget: newBudget(), MaxBodyBytes: 1 << 20})
 }
 
 func scopeOf(stream string) streams.Scope {
@@ -193,7 +207,7 @@ func isHidden(r jobRequest) bool {
 }
 
 func (e *edge) registerJobs() {
-	e.API.HandleJobs(httpapi.JobRoutes{
+	jobapi.Register(e.API, jobapi.Routes{
 		Log: discardLog,
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch c := changes[0].GetChange().(type) {

@@ -13,7 +13,17 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/dataapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/logapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
@@ -78,38 +88,38 @@ func (a *App) buildServers() {
 		AccessLog: accessLog, LoadShedder: a.loadShedder, StallBudget: stallBudget,
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,
-		HealthIssues: a.healthChecker.Issues, FunctionSummaries: a.healthChecker.Summaries,
-		Diagnose:      a.newDoctor().Diagnose,
 		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
 		NonBrowserAgents: options.Access.NonBrowserAgents,
-		PublishedPorts:   published.Parse(options.Listen.PublishedPorts), PublicPort: options.Listen.publicPort(),
-		PublicTLS: a.publicCert != nil,
 	})
 	syncHandler := &call.Handler{
 		Waker: a.waker, Forwarder: a.forwarder,
 		UpgradeSlots: quota.NewPool("upgraded connections", int64(options.Listen.MaxUpgradedConns), quotaRule),
 		EnqueueAsync: api.HandlerFor(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
-	api.HandleSync(syncHandler.Serve)
-	api.HandleWake(a.waker.Wake, syncHandler.ServeAwaitReady)
-	api.HandleStatusStream(httpapi.StatusStream{
+	api.Handle(route.Function, syncHandler.Serve)
+	wakeapi.Register(api, a.waker.Wake, syncHandler.ServeAwaitReady)
+	statusapi.RegisterStream(api, statusapi.Stream{
 		QueueLengths: dashboard.NewQueueLengthReader(a.queueClient.Demand).Read, Shutdown: a.shutdown,
 		StreamSlots: quota.NewPool("status streams", int64(options.Listen.MaxLongPolls), quotaRule),
 	})
-	api.HandleHome(obs.VersionLine("edge"))
-	if options.Listen.EnableDashboard {
-		api.HandleDashboard(httpapi.DashboardRoutes{StreamEvents: a.dashboardFeed.Subscribe, InternalAddr: func() net.Addr {
-			return a.internalServer.Addr()
-		}})
-	}
+	statusapi.Register(api)
+	statusapi.RegisterHome(api, a.newHome())
 	submissionBudget := message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule)
 	enqueuer := async.Enqueuer{Submit: a.submitOp, Deliverer: a.asyncDeliverer}
 	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) {
 		return a.asyncDeliverer.Session(ctx)
 	})
 	longPollSlots := quota.NewPool("requests waiting for calls", int64(options.Listen.MaxLongPolls), quotaRule)
-	api.HandleAsync(httpapi.AsyncRoutes{
-		Enqueue: enqueuer.Enqueue,
+	streamRoutes := &streamapi.Routes{
+		IsAdministrationPublic: options.Data.areStreamsPublic(a.log), Publish: a.queueClient.Publish,
+		Upload: uploader.UploadMessageBody, SendToQueue: a.queueClient.ForwardStreamRequest,
+		Budget:        message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
+		UploadSlots:   quota.NewPool("message uploads", options.Async.MaxUploads, quotaRule),
+		DownloadSlots: quota.NewPool("message downloads", options.Data.MaxFileTransfers, quotaRule), Log: a.log,
+	}
+	streamapi.Register(api, streamRoutes)
+	asyncapi.Register(api, asyncapi.Routes{
+		Enqueue: enqueuer.Enqueue, Streams: streamRoutes,
 		EnqueueStreamed: func(
 			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
 			options message.CallOptions,
@@ -128,7 +138,7 @@ func (a *App) buildServers() {
 			"with a key if EDGE_API_KEYS_FILE is set; "+
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.callerKeys != nil)
 	}
-	api.HandleData(httpapi.DataRoutes{
+	dataapi.Register(api, dataapi.Routes{
 		IsPublic: dataIsPublic, SendToQueue: a.queueClient.ForwardDataRequest, Upload: uploader.UploadFile,
 		DownloadRange: a.queueClient.ReadFileRange,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
@@ -140,46 +150,40 @@ func (a *App) buildServers() {
 		DownloadSlots: quota.NewPool("file downloads", options.Data.MaxFileTransfers, quotaRule),
 		LongPollSlots: longPollSlots, Shutdown: a.shutdown, Log: a.log,
 	})
-	api.HandleStreams(&httpapi.StreamRoutes{
-		IsAdministrationPublic: options.Data.areStreamsPublic(a.log), Publish: a.queueClient.Publish,
-		Upload: uploader.UploadMessageBody, SendToQueue: a.queueClient.ForwardStreamRequest, List: a.queueClient.ListStreams,
-		Budget:        message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
-		UploadSlots:   quota.NewPool("message uploads", options.Async.MaxUploads, quotaRule),
-		DownloadSlots: quota.NewPool("message downloads", options.Data.MaxFileTransfers, quotaRule), Log: a.log,
-	})
-	api.HandleJobs(httpapi.JobRoutes{
+	jobapi.Register(api, jobapi.Routes{
 		ApplyChanges: a.queueClient.ChangeJobs, GetRun: a.queueClient.GetJobRun, ListRuns: a.queueClient.ListJobRuns,
 		ListJobs:      a.queueClient.ListJobs,
 		ListSchedules: a.queueClient.ListJobSchedules, LongPollSlots: longPollSlots, Log: a.log,
 	})
-	api.HandleLogs(httpapi.LogRoutes{
+	logapi.Register(api, logapi.Routes{
 		ReadLog: a.queueClient.ReadLog, GetRun: a.queueClient.GetJobRun, ReaderSlots: longPollSlots,
 		Shutdown: a.shutdown, Log: a.log,
 	})
-	api.HandleEvents(httpapi.EventRoutes{
+	eventapi.Register(api, eventapi.Routes{
 		Publish: a.eventPublisher.Publish, MaxWorkerMessageBytes: a.eventPublisher.MaxWorkerMessageBytes,
 		Budget:       message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
 		MaxBodyBytes: options.Async.MaxEventBodyBytes,
 	})
-	api.HandleOperator(httpapi.OperatorRoutes{
+	operatorapi.Register(api, operatorapi.Routes{
 		BusRequest: a.requestOnBus, SubmitOp: a.submitOp, FetchQueueMembers: a.queueClient.Cluster,
 		FetchCoordinationState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
 		MaxReplicas: options.Async.MaxManualReplicas, CollectClients: a.collectClients, Log: a.log,
-		CallReader: httpapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
+		ListStreams: a.queueClient.ListStreams, PublicListener: a.publicListener(),
+		CallReader: operatorapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)
 		},
 	})
-	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log, FlushStats: func(
-		ctx context.Context,
-	) {
-		// XX of processes that must confirm the flush is the other edges, this edge and the leading scaler.
-		statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // +2 for this edge and the leading scaler
-	}})
+	operatorapi.RegisterQueue(api, operatorapi.QueueRoutes{
+		SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log,
+		FlushStats: func(ctx context.Context) {
+			statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // +2 for this edge and the leading scaler
+		},
+	})
 	if options.Listen.PublicMetrics {
-		api.HandleHealth(a.checkReady, metricsHandler)
+		statusapi.RegisterHealth(api, a.checkReady, metricsHandler)
 	} else {
-		api.HandleHealth(a.checkReady, nil) // no /metrics route
+		statusapi.RegisterHealth(api, a.checkReady, nil) // no /metrics route
 	}
 	publicOptions := serve.Options{
 		Name: "public", Handler: markActive(api.PublicHandler()), Log: a.log, MaxConns: options.Listen.MaxConnections,
@@ -216,12 +220,13 @@ func (a *App) buildServers() {
 	a.publicServer, a.internalServer = serve.New(publicOptions), serve.New(internalOptions)
 	a.setUpPorts(syncHandler)
 	registry.MustRegister(metrics.PortsCollector(a.functionPorts.Stats))
-	workerRoutes := httpapi.WorkerRoutes{
+	workerRoutes := workerapi.Routes{
 		Accept: a.workerHub.Accept, AllowAnyone: options.Workers.AllowAnyone,
 		OnPublicListener: options.Workers.OnPublicListener,
 	}
 	a.workerServer = serve.New(serve.Options{
-		Name: "websocket", Handler: api.HandleWorkers(workerRoutes), Log: a.log, HTTP1Only: true, TLS: publicOptions.TLS,
+		Name: "websocket", Handler: workerapi.Register(api, workerRoutes), Log: a.log, HTTP1Only: true,
+		TLS:      publicOptions.TLS,
 		MaxConns: publicOptions.MaxConns, MaxPerAddress: publicOptions.MaxPerAddress, Unlimited: publicOptions.Unlimited,
 	})
 	a.adminServer = serve.New(serve.Options{
@@ -229,6 +234,25 @@ func (a *App) buildServers() {
 			Ready: a.checkReady, Metrics: metricsHandler, Profile: options.Listen.EnablePprof,
 		}.Handler(), Log: a.log, HTTP1Only: true,
 	})
+}
+
+// newHome returns the overview at /, with the dashboard if that is enabled.
+func (a *App) newHome() *statusapi.Home {
+	home := &statusapi.Home{
+		Version: obs.VersionLine("edge"), HealthIssues: a.healthChecker.Issues,
+		FunctionSummaries: a.healthChecker.Summaries, Diagnose: a.newDoctor().Diagnose,
+		PublishedPorts: published.Parse(a.options.Listen.PublishedPorts), PublicListener: a.publicListener(),
+	}
+	if a.options.Listen.EnableDashboard {
+		home.Dashboard = &statusapi.Dashboard{StreamEvents: a.dashboardFeed.Subscribe, InternalAddr: a.InternalAddr}
+	}
+	return home
+}
+
+// publicListener returns the address at which users reach the public listener.
+func (a *App) publicListener() published.Address {
+	listen := &a.options.Listen
+	return published.Address{Port: published.Parse(listen.PublishedPorts)[listen.publicPort()], TLS: a.publicCert != nil}
 }
 
 // markActive wraps next so that each request takes the process out of idle mode. While the process is idle,

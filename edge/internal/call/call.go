@@ -6,7 +6,7 @@
 // A non-waking request is one that matches SlimFaas/NoWakePaths or SlimFaas/NoWakeUserAgents. It neither
 // wakes the function nor keeps it awake.
 //
-// The route is registered by httpapi.API.HandleSync, and requests arrive here already authorized.
+// Package app registers the route, and requests arrive here already authorized.
 package call
 
 import (

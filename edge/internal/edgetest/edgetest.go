@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -21,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
@@ -91,8 +93,9 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		config.ConfigureCalls(callHandler)
 	}
 	e.API, e.Calls = api, callHandler
-	api.HandleSync(callHandler.Serve)
-	api.HandleHealth(func() error { return nil }, nil) // always ready, and no /metrics route
+	api.Handle(route.Function, callHandler.Serve)
+	statusapi.Register(api)
+	statusapi.RegisterHealth(api, func() error { return nil }, nil) // always ready, and no /metrics route
 	serverOptions := serve.Options{
 		// Plain enables the fast path.
 		Name: "public", Handler: api.PublicHandler(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,

@@ -27,7 +27,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 		{30031, gateway, "127.0.0.1:30021", "203.0.113.5", ""},
 		{30031, externalPeer, "localhost:30021", "", ""},
 	} {
-		fx.api.PublishedPorts = published.Ports{5001: c.dashboardPort}
+		fx.home.PublishedPorts = published.Ports{5001: c.dashboardPort}
 		get := func(path string) *httptest.ResponseRecorder {
 			r, w := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 			r.RemoteAddr, r.Host = c.peer, c.host

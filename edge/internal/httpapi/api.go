@@ -14,11 +14,9 @@
 //
 // # Where to find a handler
 //
-// A route family is a group of paths that share a handler (see package route). Each kind of route has a file
-// named after it, with the Handle method that registers its handlers: sync.go (HandleSync), async.go
-// (HandleAsync), events.go, jobs.go, data.go, operator.go and so on. The mechanism behind the routes has a
-// package of its own, which package app passes to the Handle method: call for sync calls, async for async
-// calls, events for events, and queueclient for jobs and data.
+// A route family is a group of paths that share a handler (see package route). Package call handles sync calls. The
+// other handlers are in the packages below this one, by subject, and package app passes each Register function the
+// dependencies of its routes. This package also has what handlers share: body limits, long polls and error responses.
 //
 // # Callers
 //
@@ -36,9 +34,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/access/addresswait"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -88,13 +83,6 @@ type Options struct {
 	Tracer *tracing.Tracer
 	// RequestCounters counts requests for the metrics. It may be nil.
 	RequestCounters *counters.Requests
-	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
-	// are reported.
-	HealthIssues func(ctx context.Context) (issues []health.Issue, ok bool)
-	// Diagnose runs the checks of `slimfaas doctor`. If it is nil, none are reported.
-	Diagnose func(ctx context.Context) []health.Check
-	// FunctionSummaries returns what the latest call of HealthIssues found out about functions. It may be nil.
-	FunctionSummaries func() map[string]dashboard.FunctionSummary
 	// OperatorRoutesOnPublic serves the operator routes on the public listener too.
 	OperatorRoutesOnPublic bool
 	// FunctionTableSynced reports whether the edge has received the complete function table, which is the
@@ -104,12 +92,6 @@ type Options struct {
 	// AwaitFunctionTable blocks until FunctionTableSynced is true or ctx is done. If it is nil, requests do
 	// not wait.
 	AwaitFunctionTable func(ctx context.Context) error
-
-	// PublishedPorts maps the listeners' ports to the ports that users connect to from outside a container.
-	// PublicPort is the port of the public listener, and PublicTLS is true if that listener serves HTTPS.
-	PublishedPorts published.Ports
-	PublicPort     int
-	PublicTLS      bool
 }
 
 // A Handler responds to the authorized requests of one route family.
@@ -131,25 +113,26 @@ type API struct {
 	startedAt            time.Time
 	functionTableWaiters atomic.Int64 // number of requests blocked in awaitFunctionTable
 	addressWaiter        addresswait.Waiter
-	dashboard            *DashboardRoutes // nil if the dashboard is disabled
-	streams              *StreamRoutes    // nil until HandleStreams is called
 
 	proxyWarner untrustedProxyWarner
 }
 
-// New returns an API that serves only the status routes, and 501 for unimplemented routes. The Handle methods
-// add the other routes.
+// New returns an API without routes, apart from those that respond with 501.
 func New(options Options) *API {
 	a := &API{Options: options, bodyLimits: map[route.Family]message.Limit{}, startedAt: time.Now()}
 	a.proxyWarner.log = options.Logger
-	a.Handle(route.StatusFunction, a.serveFunctionStatus)
-	a.Handle(route.StatusFunctions, a.serveFunctionList)
 	a.Handle(route.NotBuilt, serveNotImplemented)
 	return a
 }
 
 // Handle sets the handler of a family.
 func (a *API) Handle(family route.Family, h Handler) { a.handlers[family] = h }
+
+// Serves reports whether a family has a handler.
+func (a *API) Serves(family route.Family) bool { return a.handlers[family] != nil }
+
+// SetBodyLimit gives a family a body limit of its own.
+func (a *API) SetBodyLimit(family route.Family, limit message.Limit) { a.bodyLimits[family] = limit }
 
 // SetPrecheck sets the precheck of a family.
 func (a *API) SetPrecheck(family route.Family, p Precheck) { a.prechecks[family] = p }

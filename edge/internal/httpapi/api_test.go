@@ -18,6 +18,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -85,11 +88,12 @@ func newFixture(t testing.TB) *fixture {
 	fx.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		_, _ = io.WriteString(w, "cluster")
 	})
-	fx.api.HandleWake(func(f *replica.Function) { fx.wokenFunctions = append(fx.wokenFunctions, f.Name()) },
+	statusapi.Register(fx.api)
+	wakeapi.Register(fx.api, func(f *replica.Function) { fx.wokenFunctions = append(fx.wokenFunctions, f.Name()) },
 		func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo, wait time.Duration) {
 			_, _ = fmt.Fprint(w, info.Function.Name(), " ", wait)
 		})
-	fx.api.HandleHealth(func() error {
+	statusapi.RegisterHealth(fx.api, func() error {
 		if !fx.functionTableSynced {
 			return io.EOF
 		}
@@ -302,6 +306,7 @@ func TestStatusAndWake(t *testing.T) {
 		FunctionTableSynced: func() bool {
 			return true
 		}})
+	statusapi.Register(empty)
 	if w := doRequest(empty.PublicHandler(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
 		t.Errorf("no functions: %s", w.Body)
 	}
@@ -331,7 +336,7 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
 			called = append(called, info.Subpath)
 		})
-		api.HandleHealth(func() error { return io.EOF }, http.NotFoundHandler())
+		statusapi.RegisterHealth(api, func() error { return io.EOF }, http.NotFoundHandler())
 		startedAt := time.Now()
 		if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(startedAt) != 0 {
 			t.Errorf("/ready: %d after %v", w.Code, time.Since(startedAt))
@@ -483,7 +488,7 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.addWebhookFunction()
-	fx.api.HandleAsync(httpapi.AsyncRoutes{
+	asyncapi.Register(fx.api, asyncapi.Routes{
 		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
 			return "id", nil
 		},

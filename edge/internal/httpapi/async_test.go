@@ -17,7 +17,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/callid"
@@ -63,7 +63,7 @@ func newAsyncFixture(t *testing.T) *asyncFixture {
 	t.Helper()
 	fx := &asyncFixture{fixture: newFixture(t), submitOpResult: &wire.OpResult{Code: wire.Code_CODE_OK}}
 	fx.api.MaxBodyBytes = 10 << 20
-	fx.api.HandleAsync(httpapi.AsyncRoutes{
+	asyncapi.Register(fx.api, asyncapi.Routes{
 		MaxKeylessDelay: time.Hour,
 		Enqueue: func(
 			_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions,

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -11,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/data"
 )
 
-// sandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
+// SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
 // page run scripts, but in an opaque origin.
-const sandboxPolicy = "sandbox allow-scripts allow-forms"
+const SandboxPolicy = "sandbox allow-scripts allow-forms"
 
 // authorize reports whether a request, whose route and caller are already in info, may proceed to its
 // handler. If not, it has written the error response.
@@ -46,7 +45,7 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	if action == access.Call {
 		if f == nil && !a.FunctionTableSynced() {
-			refuseFunctionTableNotSynced(w)
+			RefuseFunctionTableNotSynced(w)
 			return false
 		}
 		if !checkPortGranted(w, f, info) {
@@ -96,7 +95,7 @@ func (a *API) bindFunction(w http.ResponseWriter, r *http.Request, info *Request
 	if info.OnInternalListener {
 		// Without the sandbox, a page served by the function would share the dashboard's origin, and its
 		// scripts could use the operator routes.
-		w.Header().Set("Content-Security-Policy", sandboxPolicy)
+		w.Header().Set("Content-Security-Policy", SandboxPolicy)
 	}
 	if info.RoutedByHost {
 		// A function's annotations can turn some requests to its host name into async calls. AsyncStatus
@@ -106,22 +105,4 @@ func (a *API) bindFunction(w http.ResponseWriter, r *http.Request, info *Request
 			info.Family = route.AsyncFunction
 		}
 	}
-}
-
-// FindFunction looks up a function by its exact name, then as name.namespace, and then as a short name in
-// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively.
-func (a *API) FindFunction(name string) (*replica.Function, bool) {
-	if f, ok := a.Functions.Get(name); ok {
-		return f, true
-	}
-	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.HasWorkers() {
-		return f, true
-	}
-	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-		f, ok := a.Functions.Get(name[:dot])
-		if ok && f.Record().GetNamespace() == name[dot+1:] {
-			return f, true
-		}
-	}
-	return a.Functions.GetInOwnNamespace(name)
 }

@@ -2,10 +2,12 @@ package httpapi
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -18,16 +20,16 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	if info.Function != nil {
 		functionMaxBytes = info.Function.Spec().MaxBodySize
 	}
-	info.bodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBodyBytes)
-	if familyLimit, ok := a.bodyLimits[info.Family]; ok && familyLimit.Bytes < info.bodyLimit.Bytes {
-		info.bodyLimit = familyLimit
+	info.BodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBodyBytes)
+	if familyLimit, ok := a.bodyLimits[info.Family]; ok && familyLimit.Bytes < info.BodyLimit.Bytes {
+		info.BodyLimit = familyLimit
 	}
-	maxBytes := info.bodyLimit.Bytes
+	maxBytes := info.BodyLimit.Bytes
 	if r.ContentLength > maxBytes {
 		if r.ProtoMajor == 1 {
 			w.Header().Set("Connection", "close") // otherwise net/http would drain the body
 		}
-		problem.Write(w, info.bodyLimit.TooLargeProblem())
+		problem.Write(w, info.BodyLimit.TooLargeProblem())
 		return false
 	}
 	isDefaultLimit := functionMaxBytes <= 0 && !a.MaxBodyBytesIsExplicit
@@ -45,21 +47,21 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	return true
 }
 
-// readBody reads the request body up to limit, and charges its size to reservation, the request's part of the
+// ReadBody reads the request body up to limit, and charges its size to reservation, the request's part of the
 // edge's memory budget. On failure it writes the error response and returns false.
-func readBody(
+func ReadBody(
 	w http.ResponseWriter, r *http.Request, limit message.Limit, reservation *message.Reservation,
 ) ([]byte, bool) {
 	body, err := message.ReadBody(w, r, limit.Bytes, reservation)
 	if err != nil {
-		refuseBody(w, r, err, limit)
+		RefuseBody(w, r, err, limit)
 		return nil, false
 	}
 	return body, true
 }
 
-// refuseBody writes the response for an error from reading a request body, or from reserving memory for it.
-func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
+// RefuseBody writes the response for an error from reading a request body, or from reserving memory for it.
+func RefuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge):
 		problem.Write(w, limit.TooLargeProblem())
@@ -82,7 +84,24 @@ func refuseOverBudget(w http.ResponseWriter) {
 	p := problem.FromCode(wire.Code_CODE_FULL,
 		"This edge has reached its limit of buffered requests (EDGE_ASYNC_TAKING, EDGE_ASYNC_TAKING_BYTES). The request "+
 			"was not processed. Retry later.")
-	w.Header().Set(headerOutcome, "none")
+	w.Header().Set(HeaderOutcome, "none")
 	p.Extra = map[string]any{"outcome": "none"}
 	problem.Write(w, p)
+}
+
+// InlineBodyLimit returns the size in bytes of the largest body that fits into a single queue command,
+// together with the largest allowed header and URI.
+func InlineBodyLimit(limits validate.Limits) int64 {
+	const overhead = 8 << 10 // header fields added by the edge, and the encoding
+	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.MaxHeaderBytes+limits.MaxURIBytes)-overhead)
+}
+
+// WorkerBodyLimit returns the body limit for r, given that the whole request must fit into a WebSocket
+// message of maxMessageBytes.
+func WorkerBodyLimit(maxMessageBytes int64, r *http.Request) message.Limit {
+	return message.Limit{
+		Bytes: protocol.MaxBodySize(maxMessageBytes, r.Host, r.RequestURI, r.Header),
+		Setting: fmt.Sprintf("the worker's message limit is %d bytes; if its client supports more, add ?maxMessage=BYTES "+
+			"to the worker's URL", maxMessageBytes),
+	}
 }

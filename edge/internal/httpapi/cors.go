@@ -24,8 +24,7 @@ func (a *API) handleCORS(
 	requestRoute := a.peekRoute(r, info)
 	var policy validate.Cors
 	switch {
-	// Only the /data routes have an entry in dataTables.
-	case a.PublicData && dataTables[requestRoute.Family] != 0, a.isPublicStreamAdministration(requestRoute.Family):
+	case a.PublicData && requestRoute.Family.IsData(), a.isPublicStreamAdministration(requestRoute.Family):
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
 		policy = a.strictCors(r, info, requestRoute)
@@ -98,8 +97,8 @@ func isSameOrigin(r *http.Request) bool {
 	return authority != "" && strings.EqualFold(authority, r.Host)
 }
 
-// deleteCORSHeaders removes the CORS headers that the edge has added to a response.
-func deleteCORSHeaders(header http.Header) {
+// DeleteCORSHeaders removes the CORS headers that the edge has added to a response.
+func DeleteCORSHeaders(header http.Header) {
 	maps.DeleteFunc(header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 }
 

@@ -8,16 +8,20 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 )
+
+type dashboardFixture struct {
+	*fixture
+	home *statusapi.Home
+}
 
 // newDashboardFixture returns an API with a dashboard whose stream sends two events and ends: a full snapshot
 // ("whole") and a ping.
-func newDashboardFixture(t *testing.T) *fixture {
+func newDashboardFixture(t *testing.T) *dashboardFixture {
 	t.Helper()
 	fx := newFixture(t)
-	fx.api.HandleHome("edge 1.2.3")
-	fx.api.HandleDashboard(httpapi.DashboardRoutes{
+	home := &statusapi.Home{Version: "edge 1.2.3", Dashboard: &statusapi.Dashboard{
 		StreamEvents: func(_ context.Context, write func([]byte) error) error {
 			if err := write([]byte("event: whole\n\n")); err != nil {
 				return err
@@ -25,8 +29,9 @@ func newDashboardFixture(t *testing.T) *fixture {
 			return write([]byte("event: ping\n\n"))
 		},
 		InternalAddr: func() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5001} },
-	})
-	return fx
+	}}
+	statusapi.RegisterHome(fx.api, home)
+	return &dashboardFixture{fx, home}
 }
 
 func TestLiveStreamIsForOperatorsOnly(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -20,7 +20,7 @@ import (
 // and the namespace of the request.
 func (f *fixture) registerDataRoutes(public bool, queueErr error) {
 	rule := quota.Rule{Percent: 100}
-	f.api.HandleData(httpapi.DataRoutes{
+	dataapi.Register(f.api, dataapi.Routes{
 		IsPublic: public, Log: slog.New(slog.DiscardHandler),
 		ValueBudget: message.NewBudget(10, 1<<20, rule), FileBudget: message.NewBudget(10, 1<<20, rule),
 		SendToQueue: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {

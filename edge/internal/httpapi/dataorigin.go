@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
@@ -20,10 +21,10 @@ func (a *API) publicDataCors() validate.Cors {
 	return a.Cors
 }
 
-// checkDataOrigin refuses a request for public data from a page whose origin is not allowed, and
+// CheckDataOrigin refuses a request for public data from a page whose origin is not allowed, and
 // reports whether the request may go on. Omitting the CORS headers would not be enough, because
 // browsers send a simple POST without a preflight.
-func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+func (a *API) CheckDataOrigin(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	if !isCrossOrigin(r, info) {
 		return true
 	}
@@ -52,4 +53,10 @@ func isCrossOrigin(r *http.Request, info *RequestInfo) bool {
 	_, originHost, _ := strings.Cut(origin, "://")
 	return !info.Caller.ViaTrustedProxy || originHost == "" ||
 		!strings.EqualFold(originHost, r.Header.Get("X-Forwarded-Host"))
+}
+
+// isPublicStreamAdministration reports whether a family's routes are open to external callers by
+// EDGE_STREAMS_VISIBILITY. They then have the same CORS policy as public data.
+func (a *API) isPublicStreamAdministration(family route.Family) bool {
+	return (family == route.Streams || family == route.Stream) && a.PublicStreams
 }

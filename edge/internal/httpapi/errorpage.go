@@ -95,3 +95,6 @@ func decodeErrorBody(status int, body []byte) (p problem.Problem, ok bool) {
 	ok = json.Unmarshal(body, &p) == nil || json.Unmarshal(body, &p.Detail) == nil
 	return p, ok
 }
+
+// OmitStreamFields is for a response whose error already has the fields of stream errors.
+func (info *RequestInfo) OmitStreamFields() { info.writer.addsStreamFields = false }

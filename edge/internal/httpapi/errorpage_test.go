@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -84,7 +85,7 @@ func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 		_, _ = io.WriteString(w, problemJSON)
 	})
 	queueResponseBody := problemJSON
-	fx.api.HandleQueue(httpapi.QueueRoutes{
+	operatorapi.RegisterQueue(fx.api, operatorapi.QueueRoutes{
 		Log: slog.New(slog.DiscardHandler),
 		SendToLeader: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
 			return &wire.AskResponse{

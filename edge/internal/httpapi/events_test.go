@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -28,7 +28,7 @@ func newEventsFixture(t *testing.T) *eventsFixture {
 	t.Helper()
 	fx := &eventsFixture{fixture: newFixture(t)}
 	fx.api.MaxBodyBytes = 1 << 20
-	fx.api.HandleEvents(httpapi.EventRoutes{
+	eventapi.Register(fx.api, eventapi.Routes{
 		Publish: func(
 			_ context.Context, event string, publisher *access.Principal, _ bool, request *wire.StoredRequest, release func(),
 		) (<-chan []*wire.EventResult, bool, error) {

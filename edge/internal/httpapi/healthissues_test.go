@@ -12,10 +12,10 @@ import (
 func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 	t.Parallel()
 	fx := newDashboardFixture(t)
-	fx.api.HealthIssues = func(context.Context) ([]health.Issue, bool) {
+	fx.home.HealthIssues = func(context.Context) ([]health.Issue, bool) {
 		return []health.Issue{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
 	}
-	fx.api.FunctionSummaries = func() map[string]dashboard.FunctionSummary {
+	fx.home.FunctionSummaries = func() map[string]dashboard.FunctionSummary {
 		return map[string]dashboard.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
 	}
 	response := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/?troubles").Body.String()
@@ -23,7 +23,7 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 		!strings.Contains(response, `"SleepsAt":7,"DeadLetters":2`) {
 		t.Errorf("an operator gets %s", response)
 	}
-	fx.api.Diagnose = func(context.Context) []health.Check { return []health.Check{{Name: "security"}} }
+	fx.home.Diagnose = func(context.Context) []health.Check { return []health.Check{{Name: "security"}} }
 	const checksPath = "/?troubles&checks"
 	response = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", checksPath).Body.String()
 	if !strings.Contains(response, `"Checks":[{"Name":"security"`) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -12,7 +13,7 @@ import (
 func TestHomeListsFunctionsAndLinks(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.api.HandleHome("edge <1>")
+	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "edge <1>"})
 	fx.functions.Apply(&wire.FunctionRecord{
 		Name: "mistaken", Version: &wire.Version{Epoch: 1, Seq: 1}, Problems: []string{"its <annotations>"},
 	}, &function.Specification{})
@@ -63,7 +64,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.api.HandleHome("edge")
+	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "edge"})
 	private, err := function.Parse("vault", map[string]string{"SlimFaas/DefaultVisibility": "Private"})
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -38,7 +38,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w
 	}
-	fx.api.HandleJobs(httpapi.JobRoutes{
+	jobapi.Register(fx.api, jobapi.Routes{
 		Log: slog.New(slog.DiscardHandler),
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch change := changes[0].GetChange().(type) {

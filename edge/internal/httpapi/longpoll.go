@@ -10,15 +10,18 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request occupies one of
+// MaxLongPollWait caps the ?wait= parameter of long-polling requests.
+const MaxLongPollWait = 60 * time.Second
+
+// BeginLongPoll parses ?wait= and returns how long the request may wait. A waiting request occupies one of
 // slots until release is called. resourceName is a plural such as "calls" that says, in an error response,
 // what the request waits for. ok is false if the request has been refused.
-func beginLongPoll(
+func BeginLongPoll(
 	w http.ResponseWriter, info *RequestInfo, slots *quota.Pool, resourceName string,
 ) (wait time.Duration, release func(), ok bool) {
-	wait, ok = parseWait(info.Query)
+	wait, ok = ParseWait(info.Query)
 	if !ok {
-		writeBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
+		WriteBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
 		return 0, nil, false
 	}
 	if wait == 0 {
@@ -34,9 +37,9 @@ func beginLongPoll(
 	return wait, func() { slots.Release(info.QuotaKey(), 1) }, true
 }
 
-// parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
-// absent, and at most maxLongPollWait.
-func parseWait(query string) (time.Duration, bool) {
+// ParseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
+// absent, and at most MaxLongPollWait.
+func ParseWait(query string) (time.Duration, bool) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return 0, false
@@ -46,8 +49,8 @@ func parseWait(query string) (time.Duration, bool) {
 		return 0, true
 	}
 	if seconds, err := strconv.ParseUint(text, 10, 16); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxLongPollWait), true
+		return min(time.Duration(seconds)*time.Second, MaxLongPollWait), true
 	}
 	wait, err := time.ParseDuration(text)
-	return min(wait, maxLongPollWait), err == nil && wait >= 0
+	return min(wait, MaxLongPollWait), err == nil && wait >= 0
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 )
 
 // Each unimplemented route of SlimFaas for .NET must name an alternative, on the public listener and on the
@@ -14,7 +14,7 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.addWebhookFunction()
-	workerListener := fx.api.HandleWorkers(httpapi.WorkerRoutes{})
+	workerListener := workerapi.Register(fx.api, workerapi.Routes{})
 	for request, want := range map[string]string{
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
 		"GET /status-data-stream?kind=sets": "GET /data/sets",

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -49,7 +49,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 	maxReplicas := 5
 	fx.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
 		&function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
-	fx.api.HandleOperator(httpapi.OperatorRoutes{
+	operatorapi.Register(fx.api, operatorapi.Routes{
 		CollectClients: func(context.Context, string) (_, _ []*wire.Client) { return fx.wakers, fx.holders },
 		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
@@ -97,7 +97,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 				{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500},
 			}, fx.stateAndAttemptsErr
 		},
-		CallReader: httpapi.CallReader{
+		CallReader: operatorapi.CallReader{
 			GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
 				request, err := proto.Marshal(fx.storedRequest)
 				return &wire.GetCallResponse{Request: request, Call: &wire.Call{
@@ -110,7 +110,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 			},
 		},
 	})
-	fx.api.HandleQueue(httpapi.QueueRoutes{
+	operatorapi.RegisterQueue(fx.api, operatorapi.QueueRoutes{
 		FlushStats: func(context.Context) {}, Log: slog.New(slog.DiscardHandler),
 		SendToLeader: func(_ context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 			fx.queueRequest = r

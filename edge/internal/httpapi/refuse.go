@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -22,7 +23,8 @@ func Refuse(w http.ResponseWriter, refusal validate.Refusal) {
 	})
 }
 
-func writeBadRequest(w http.ResponseWriter, detail string) {
+// WriteBadRequest responds with 400.
+func WriteBadRequest(w http.ResponseWriter, detail string) {
 	Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: detail})
 }
 
@@ -45,9 +47,9 @@ func RefuseOverQuota(w http.ResponseWriter, resourceName string) {
 	})
 }
 
-// refuseFunctionTableNotSynced responds with 503 because this edge has just started and has not received the
+// RefuseFunctionTableNotSynced responds with 503 because this edge has just started and has not received the
 // function table, the scaler's list of functions and replicas.
-func refuseFunctionTableNotSynced(w http.ResponseWriter) {
+func RefuseFunctionTableNotSynced(w http.ResponseWriter) {
 	problem.Write(w, problem.Problem{
 		RetryAfter: time.Second,
 		Type:       "urn:slimfaas:no-table", Title: "Edge is starting", Status: http.StatusServiceUnavailable,
@@ -86,4 +88,22 @@ func refuseMissingKey(w http.ResponseWriter, action access.Action) {
 	Refuse(w, validate.Refusal{
 		Status: http.StatusUnauthorized, Type: "key-required", Title: "API key required", Detail: detail,
 	})
+}
+
+// PausedProblem is the error response to a request for a function that is paused, or depends on a paused
+// function.
+func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
+	p := problem.Problem{
+		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "Function paused",
+		Detail: "An operator has paused " + f.Name() +
+			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
+	}
+	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
+		if !info.Caller.May(access.SeeDependencies) {
+			pausedFunction = "another function"
+		}
+		p.Title = "Dependency paused"
+		p.Detail = f.Name() + " cannot start: it depends on " + pausedFunction + ", which an operator has paused."
+	}
+	return p
 }

@@ -16,6 +16,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 )
 
+// HeaderForwardCredentials lets a publisher forward its Authorization and Cookie fields to subscribers in all
+// namespaces.
+const HeaderForwardCredentials = "Slimfaas-Forward-Credentials"
+
 // RequestInfo holds what the API has determined about an HTTP request: its route, its caller and its function.
 type RequestInfo struct {
 	route.Route
@@ -36,16 +40,18 @@ type RequestInfo struct {
 	// status. ResponseAborted is true if the function did not finish its response, which counts as a failure
 	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
+	// CallerKeysVersion identifies the list of keys in which the caller's key was looked up.
+	CallerKeysVersion apikey.Version
+	// BodyLimit is the maximum size of the request body. A handler may lower it.
+	BodyLimit message.Limit
 	// LiftBodyLimit removes the limit on the size of the request body. It is nil except for a gRPC call under the
 	// default limit.
 	LiftBodyLimit func()
 	// ReceivedAt is the time at which the request was read.
 	ReceivedAt time.Time
 
-	callerKeysVersion apikey.Version // the list of keys in which KeyHolder was looked up
-	portConn          *PortConn      // nil unless the request arrived on a function's port
+	portConn          *PortConn // nil unless the request arrived on a function's port
 	span              tracing.RequestSpan
-	bodyLimit         message.Limit  // the maximum size of the request body
 	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
 	stallStream       *stall.Stream  // nil unless the request is an HTTP/2 stream that may stall
 	hasAwaitedAddress bool           // see API.AwaitAddress

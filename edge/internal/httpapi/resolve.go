@@ -56,7 +56,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 		return nil
 	}
 	info.Route = requestRoute
-	info.callerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
+	info.CallerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
 	info.Caller = a.authenticate(r, identity.caller)
 	return w
 }

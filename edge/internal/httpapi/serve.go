@@ -8,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
@@ -21,6 +22,26 @@ func (a *API) PublicHandler() http.Handler {
 // operator routes.
 func (a *API) InternalHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, true) })
+}
+
+// SingleRouteHandler returns the handler of a listener that serves only one family.
+func (a *API) SingleRouteHandler(family route.Family, h Handler) http.Handler {
+	dispatch := func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+		w = a.resolveRequest(w, r, info)
+		switch {
+		case w == nil:
+		case info.Family == route.NotBuilt:
+			serveNotImplemented(w, r, info)
+		case info.Family != family:
+			Refuse(w, validate.NotFound())
+		case a.authorizeRoute(w, r, info):
+			h(w, r, info)
+		}
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		info := &RequestInfo{}
+		a.runHandler(a.beginRequest(w, r, info, false), info, dispatch)
+	})
 }
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {

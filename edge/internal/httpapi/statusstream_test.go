@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
@@ -24,7 +24,7 @@ func readStateEvents(
 	fx = newFixture(t)
 	shutdown := make(chan struct{})
 	streamSlots := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
-	fx.api.HandleStatusStream(httpapi.StatusStream{
+	statusapi.RegisterStream(fx.api, statusapi.Stream{
 		QueueLengths: queueLengths, StreamSlots: streamSlots, Shutdown: shutdown,
 	})
 	var secondClient sync.WaitGroup

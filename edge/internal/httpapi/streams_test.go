@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -35,7 +36,7 @@ func newStreamFixture() *streamFixture {
 		Functions: fx.functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
 		MaxBodyBytes: 100, FunctionTableSynced: func() bool { return true },
 	})
-	fx.api.HandleStreams(&httpapi.StreamRoutes{
+	streamapi.Register(fx.api, &streamapi.Routes{
 		Publish: func(_ context.Context, m *wire.PublishMessage) (*wire.OpResult, error) {
 			fx.published = m
 			return &wire.OpResult{Code: wire.Code_CODE_OK, Id: []byte("id")}, fx.err

@@ -57,7 +57,7 @@ func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Req
 		info.strictOriginsExemption.host = name
 		return true
 	case !a.FunctionTableSynced():
-		refuseFunctionTableNotSynced(w)
+		RefuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.HostNotAllowed(name))
 	}
@@ -119,9 +119,9 @@ func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictOriginsEx
 	return a.annotatedFunctions()
 }
 
-// exemptionCoversFunction reports whether the request needs no exemption from strict mode, or the annotations
+// ExemptionCoversFunction reports whether the request needs no exemption from strict mode, or the annotations
 // that control access to the named function allow its exemption.
-func (a *API) exemptionCoversFunction(name string, info *RequestInfo) bool {
+func (a *API) ExemptionCoversFunction(name string, info *RequestInfo) bool {
 	if info.strictOriginsExemption == (strictOriginsExemption{}) {
 		return true
 	}
@@ -167,7 +167,7 @@ func (a *API) refuseUnknownLocalhostName(
 		return false
 	}
 	if !a.FunctionTableSynced() {
-		refuseFunctionTableNotSynced(w)
+		RefuseFunctionTableNotSynced(w)
 		return true
 	}
 	refusal := validate.NotFound()

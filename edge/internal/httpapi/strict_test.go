@@ -12,6 +12,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -35,7 +37,7 @@ func newStrictFixture(t *testing.T) *asyncFixture {
 	fx.api.AccessRules = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	fx.api.HandleHome("test")
+	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "test"})
 	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
 		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Subpath)
 		w.WriteHeader(http.StatusOK)
@@ -123,7 +125,7 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
 	listeners := map[string]http.Handler{
 		"public": fx.api.PublicHandler(), "internal": fx.api.InternalHandler(),
-		"workers": fx.api.HandleWorkers(httpapi.WorkerRoutes{}),
+		"workers": workerapi.Register(fx.api, workerapi.Routes{}),
 	}
 	for listener, h := range listeners {
 		for _, line := range lines {

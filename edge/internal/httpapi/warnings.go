@@ -1,18 +1,16 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// addWarning adds a Warning header to the response, to say that a part of the request was ignored.
-func addWarning(w http.ResponseWriter, format string, args ...any) {
+// AddWarning adds a Warning header to the response, to say that a part of the request was ignored.
+func AddWarning(w http.ResponseWriter, format string, args ...any) {
 	text := strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || r == '"' || r == '\\' {
 			return '?' // the text may quote the request, so keep the header valid
@@ -37,30 +35,10 @@ func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *R
 			return
 		}
 	case route.PublishEvent: // any method publishes
-		addWarning(w, "Idempotency-Key is ignored on this route: every request publishes the event again")
+		AddWarning(w, "Idempotency-Key is ignored on this route: every request publishes the event again")
 		return
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
-		addWarning(w, "Idempotency-Key is ignored on this route: every request is executed")
+		AddWarning(w, "Idempotency-Key is ignored on this route: every request is executed")
 	}
-}
-
-// warnOfUnknownField decodes a JSON body into target, which must be a pointer, and adds a warning if the body
-// has a field that target lacks.
-func warnOfUnknownField(w http.ResponseWriter, body []byte, target any) {
-	decoder := json.NewDecoder(strings.NewReader(string(body)))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(target); err != nil {
-		if _, field, isUnknownField := strings.Cut(err.Error(), "unknown field "); isUnknownField {
-			addWarning(w, "unknown field %s was ignored", strings.Trim(field, `"`))
-		}
-	}
-}
-
-// postedSchedule has the fields that are accepted when a schedule is created. It includes the read-only ones,
-// so that the output of GET can be posted back.
-type postedSchedule struct {
-	job.Schedule
-	ID      string `json:"Id"`
-	Problem string `json:"Problem"`
 }

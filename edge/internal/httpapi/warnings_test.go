@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -18,7 +18,7 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 	fx := newFixture(t)
 	queueStoresKeys := true
 	var lastPut *wire.JobPut
-	fx.api.HandleJobs(httpapi.JobRoutes{
+	jobapi.Register(fx.api, jobapi.Routes{
 		Log: slog.New(slog.DiscardHandler),
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -19,7 +19,7 @@ func TestWorkerAuthentication(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, peer, header string
-		routes             httpapi.WorkerRoutes
+		routes             workerapi.Routes
 		onPublicListener   bool
 		want               string
 	}{
@@ -30,22 +30,22 @@ func TestWorkerAuthentication(t *testing.T) {
 		{name: "a forged X-Forwarded-For", peer: externalPeer, header: "X-Forwarded-For: 10.0.0.1", want: "401"},
 		{name: "an external caller behind a proxy", peer: proxyPeer, header: "X-Forwarded-For: 203.0.113.5", want: "401"},
 		{
-			name: "an external caller with AllowAnyone", peer: externalPeer, routes: httpapi.WorkerRoutes{AllowAnyone: true},
+			name: "an external caller with AllowAnyone", peer: externalPeer, routes: workerapi.Routes{AllowAnyone: true},
 			want: `200 in ""`,
 		},
 		{name: "the public port", peer: internalPeer, onPublicListener: true, want: "404"},
 		{
 			name: "a replica with OnPublicListener", peer: internalPeer, onPublicListener: true,
-			routes: httpapi.WorkerRoutes{OnPublicListener: true}, want: "200",
+			routes: workerapi.Routes{OnPublicListener: true}, want: "200",
 		},
 		{
 			name: "an external caller with OnPublicListener", peer: externalPeer, onPublicListener: true,
-			routes: httpapi.WorkerRoutes{OnPublicListener: true}, want: "401",
+			routes: workerapi.Routes{OnPublicListener: true}, want: "401",
 		},
 	} {
 		fx := newFixture(t)
 		c.routes.Accept = accept
-		handler := fx.api.HandleWorkers(c.routes)
+		handler := workerapi.Register(fx.api, c.routes)
 		if c.onPublicListener {
 			handler = fx.api.PublicHandler()
 		}

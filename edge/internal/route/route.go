@@ -284,6 +284,9 @@ func (f Family) ForbidsCrossOrigin() bool {
 	return f.IsOperatorOnly() || patternByFamily[f].noCORS
 }
 
+// IsData reports whether the family's routes use the data store.
+func (f Family) IsData() bool { return patternByFamily[f].action == access.UseData }
+
 // IsStream reports whether the family's routes publish to streams or administer them.
 func (f Family) IsStream() bool { return f == PublishStream || f == Streams || f == Stream }
 

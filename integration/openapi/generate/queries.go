@@ -13,6 +13,10 @@ import (
 var handlerPackages = []string{
 	"edge/internal/httpapi", "shared/logquery", "queue/internal/httpapi", "queue/internal/dataapi",
 	"queue/internal/streamapi",
+	"edge/internal/httpapi/asyncapi", "edge/internal/httpapi/dataapi", "edge/internal/httpapi/eventapi",
+	"edge/internal/httpapi/jobapi", "edge/internal/httpapi/logapi", "edge/internal/httpapi/operatorapi",
+	"edge/internal/httpapi/statusapi", "edge/internal/httpapi/streamapi", "edge/internal/httpapi/wakeapi",
+	"edge/internal/httpapi/workerapi",
 }
 
 // checkQueryParameters fails if a handler reads a query parameter that no operation has. The route table does

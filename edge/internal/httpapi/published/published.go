@@ -38,3 +38,16 @@ func parseFirstPort(text string) int {
 	}
 	return int(port)
 }
+
+// Address is the address at which users reach a function, as far as the edge knows.
+type Address struct {
+	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
+	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host
+	TLS  bool   `json:"TLS,omitempty"`  // the port serves HTTPS
+}
+
+// WithHost returns the address with a function's host name.
+func (a Address) WithHost(host string) Address {
+	a.Host = host
+	return a
+}

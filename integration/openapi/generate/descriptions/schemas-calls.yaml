@@ -54,14 +54,14 @@ schemas:
       Size: The size of the request in bytes, including its headers.
       Replica: The replica that is processing the call, if any.
   CallDetails:
-    go: edge/internal/httpapi.callDetails
+    go: edge/internal/httpapi/operatorapi.callDetails
     text: An async call with its request, response and attempts.
     fields:
       Request: The request, or null if it is no longer stored.
       Answer: The function's response, or null if it was not stored.
       Attempts: The recent attempts that the edges still remember, newest first.
   Message:
-    go: edge/internal/httpapi.messageJSON
+    go: edge/internal/httpapi/operatorapi.messageJSON
     text: A stored HTTP request or response, as text.
     fields:
       Line: The method and path of a request, or the status of a response.
@@ -69,7 +69,7 @@ schemas:
       Body: The first 64 KiB of the body. Empty if the body is not text.
       Omitted: Why the body is missing or truncated.
   Attempt:
-    go: edge/internal/httpapi.attemptJSON
+    go: edge/internal/httpapi/operatorapi.attemptJSON
     text: One delivery of an async call or an event to a replica.
     fields:
       Event: The event's name. Absent for an async call.
@@ -100,7 +100,7 @@ schemas:
       Function: The function's name.
       Dead: The number of calls that failed permanently.
   EventResult:
-    go: edge/internal/httpapi.eventResult
+    go: edge/internal/httpapi/eventapi.eventResult
     text: The result of delivering an event to one replica.
     fields:
       Function: The subscribing function.
@@ -111,7 +111,7 @@ schemas:
       DurationMs: How long the delivery took, in milliseconds.
 
   Created:
-    go: edge/internal/httpapi.idResponse
+    go: edge/internal/httpapi/jobapi.idResponse
     text: A job run or a schedule that was stored.
     fields: {Id: The ID of the run or schedule.}
   JobRequest:
@@ -143,7 +143,7 @@ schemas:
         When the schedule takes effect, in RFC 3339 format. The default is now. If it is in the past, the latest
         missed run starts immediately.
   Schedule:
-    go: edge/internal/httpapi.listedSchedule
+    go: edge/internal/httpapi/jobapi.listedSchedule
     text: A stored schedule.
     fields:
       <<: [*runSettings, *scheduleSettings]
@@ -200,7 +200,7 @@ schemas:
       FinishedAt: When the run finished, or null if it has not.
       Output: The last 8 KiB that a finished run printed. Only for operators.
   JobRunSummary:
-    go: edge/internal/httpapi.listedRun
+    go: edge/internal/httpapi/jobapi.listedRun
     text: A job run in a list. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -210,7 +210,7 @@ schemas:
       InQueueTimestamp: When the run was accepted.
       StartTimestamp: When the run started, or -1 if it is queued.
   Job:
-    go: edge/internal/httpapi.jobStatus
+    go: edge/internal/httpapi/jobapi.jobStatus
     text: A job's configuration, schedules and unfinished runs.
     fields:
       Name: The job's name.
@@ -225,7 +225,7 @@ schemas:
       QueueLength: The number of queued runs.
       Problems: &jobProblems Errors and warnings about the job's configuration.
   RunningJob:
-    go: edge/internal/httpapi.runningJob
+    go: edge/internal/httpapi/jobapi.runningJob
     text: A job run that has started. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -234,7 +234,7 @@ schemas:
       InQueueTimestamp: When the run was accepted.
       StartTimestamp: When the run started.
   ScheduleStatus:
-    go: edge/internal/httpapi.scheduleStatus
+    go: edge/internal/httpapi/jobapi.scheduleStatus
     text: A schedule and the time of its next run.
     fields:
       Id: The schedule's ID. A schedule from an annotation has a short ID and cannot be deleted through the API.

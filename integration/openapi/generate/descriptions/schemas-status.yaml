@@ -1,7 +1,7 @@
 # The schemas of the status and operator routes.
 schemas:
   FunctionStatus:
-    go: edge/internal/httpapi.functionStatus
+    go: edge/internal/httpapi/statusapi.functionStatus
     text: The replica counts of a function.
     fields:
       NumberReady: &ready The number of ready replicas.
@@ -10,16 +10,16 @@ schemas:
       Visibility: The function's default visibility, `Public` or `Private`.
       Name: &name The function's name.
   StateEvent:
-    go: edge/internal/httpapi.stateEvent
+    go: edge/internal/httpapi/statusapi.stateEvent
     text: The state of all functions, in the format of SlimFaas for .NET.
     fields:
       Functions: All functions.
       Queues: The backlog of each function. Empty for external callers, and if the queue does not respond.
   FunctionState:
-    go: edge/internal/httpapi.functionState
+    go: edge/internal/httpapi/statusapi.functionState
     text: A function in the status stream. External callers do not get the optional fields.
   FunctionDetails:
-    go: edge/internal/httpapi.functionDetails
+    go: edge/internal/httpapi/statusapi.functionDetails
     text: A function's settings and replicas.
     fields:
       Trust: "`Trusted` if the function's replicas count as internal callers, and otherwise `Untrusted`."
@@ -31,21 +31,21 @@ schemas:
       DependsOn: &dependencies The functions that must be ready before this one starts.
       Pods: &replicas The function's replicas.
   Pod:
-    go: edge/internal/httpapi.podState
+    go: edge/internal/httpapi/statusapi.podState
     text: A replica in the status stream.
     fields:
       Name: The replica's name.
       Status: "`Starting`, `Running` or `Terminating`."
       Ready: Whether the replica is ready for calls.
   Backlog:
-    go: edge/internal/httpapi.queueState
+    go: edge/internal/httpapi/statusapi.queueState
     text: The backlog of a function.
     fields:
       Name: *name
       Length: The number of unfinished async calls.
 
   Overview:
-    go: edge/internal/httpapi.homeResponse
+    go: edge/internal/httpapi/statusapi.homeResponse
     text: An overview of the installation.
     fields:
       Version: The edge's version. Hidden from external callers on the public port.
@@ -55,7 +55,7 @@ schemas:
       Checks: The checks of `slimfaas doctor`. Only with `troubles` and `checks`.
       Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
   OverviewFunction:
-    go: edge/internal/httpapi.homeFunction
+    go: edge/internal/httpapi/statusapi.homeFunction
     text: A function in the overview. Health issues and the fields after them appear only with `troubles`.
     fields:
       State: >-
@@ -94,13 +94,13 @@ schemas:
       Connections: &tcpConnections The number of open TCP connections, across all edges.
       Warning: &warning The first warning about the function's annotations.
   Link:
-    go: edge/internal/httpapi.homeLink
+    go: edge/internal/httpapi/statusapi.homeLink
     text: A route that the overview links to.
     fields:
       Path: The route's path.
       About: What the route returns.
   PublicAddress:
-    go: edge/internal/httpapi.publicAddress
+    go: edge/internal/httpapi/published.Address
     text: Where users reach a function.
     fields:
       Port: &publicPort The public port, as seen from outside the edge's container.
@@ -166,7 +166,7 @@ schemas:
     fields:
       Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
   ConnectionHolder:
-    go: edge/internal/httpapi.connectionHolder
+    go: edge/internal/httpapi/operatorapi.connectionHolder
     text: A client that holds connections to a function open.
     fields:
       Address: The client's IP address.
@@ -249,7 +249,7 @@ schemas:
       To: The number of replicas after.
       Reason: The reason for the change.
   EdgeView:
-    go: edge/internal/httpapi.localFunctionState
+    go: edge/internal/httpapi/operatorapi.localFunctionState
     text: What an edge knows about a function when no scaler responds.
     fields:
       Function: *name
@@ -260,7 +260,7 @@ schemas:
       Replicas: *replicas
       Problems: *annotationErrors
   Replica:
-    go: edge/internal/httpapi.replicaJSON
+    go: edge/internal/httpapi/operatorapi.replicaJSON
     text: A replica, as an edge sees it.
     fields:
       Name: The replica's name.
@@ -268,7 +268,7 @@ schemas:
       Detail: The orchestrator's explanation of the state, if any.
       Usable: Whether this edge would send calls to the replica now.
   Activity:
-    go: edge/internal/httpapi.activityResponse
+    go: edge/internal/httpapi/operatorapi.activityResponse
     text: A function's replicas, settings and recent deliveries.
     fields:
       Replicas: *replicas
@@ -278,7 +278,7 @@ schemas:
       Public: *address
       Settings: The function's effective settings.
   FunctionSettings:
-    go: edge/internal/httpapi.effectiveSettings
+    go: edge/internal/httpapi/operatorapi.effectiveSettings
     text: A function's effective settings, from its annotations and the defaults.
     fields:
       IdleTimeoutSeconds: *idleTimeout
@@ -302,13 +302,13 @@ schemas:
       SyncConcurrency: The maximum number of concurrent sync calls. Absent if there is no limit.
       SyncConcurrencyPerReplica: The maximum number of concurrent sync calls per replica. Absent if there is no limit.
   PathRule:
-    go: edge/internal/httpapi.pathRule
+    go: edge/internal/httpapi/operatorapi.pathRule
     text: The visibility of a group of paths.
     fields:
       Path: The prefix of the paths.
       Private: True if only internal callers may call these paths.
   ScaleRequest:
-    go: edge/internal/httpapi.scaleRequest
+    go: edge/internal/httpapi/operatorapi.scaleRequest
     text: A replica count for a limited time.
     required: [Replicas]
     fields:
@@ -324,7 +324,7 @@ schemas:
       Pending: True if the function stays awake only until the first results arrive.
       Results: The latest result for each of up to ten replicas. It is empty unless replicas are to be stopped.
   KeepAwakeRequest:
-    go: edge/internal/httpapi.keepAwakeRequest
+    go: edge/internal/httpapi/operatorapi.keepAwakeRequest
     text: The duration for which all functions stay awake.
     required: []
     fields: {TimeoutSeconds: "The duration in seconds. The default is 90, and the maximum is 24 hours."}
@@ -345,7 +345,7 @@ schemas:
       Reason: Why the function is not ready.
 
   Cluster:
-    go: edge/internal/httpapi.clusterStatus
+    go: edge/internal/httpapi/operatorapi.clusterStatus
     text: The components of an installation.
     nullable: [Edges]
     fields:
@@ -354,7 +354,7 @@ schemas:
       Scaler: The leading scaler.
       Edges: The connected edges, or null if the queue has no leader to ask.
   ClusterQueue:
-    go: edge/internal/httpapi.clusterQueue
+    go: edge/internal/httpapi/operatorapi.clusterQueue
     text: The queue's Raft cluster, as one node sees it.
     fields:
       Node: The queue node that responded.
@@ -364,7 +364,7 @@ schemas:
       CommitIndex: The index of the last committed log entry.
       Members: The queue nodes.
   ClusterMember:
-    go: edge/internal/httpapi.clusterMember
+    go: edge/internal/httpapi/operatorapi.clusterMember
     text: A queue node.
     fields:
       Name: The node's name.
@@ -372,13 +372,13 @@ schemas:
       ApiAddress: The address at which edges and scalers reach it.
       Voter: Whether the node votes in elections.
   ClusterScaler:
-    go: edge/internal/httpapi.clusterScaler
+    go: edge/internal/httpapi/operatorapi.clusterScaler
     text: The leading scaler.
     fields:
       Leader: &scalerLeader The name of the leading scaler. Empty if unknown.
       Epoch: *epoch
   ClusterEdge:
-    go: edge/internal/httpapi.clusterEdge
+    go: edge/internal/httpapi/operatorapi.clusterEdge
     text: An edge that is connected to the queue.
     fields:
       Name: The edge's name.

@@ -1,0 +1,343 @@
+// Package asyncapi serves the routes that submit async calls, report their results, and read or cancel them.
+package asyncapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Routes serves the routes for async calls, which are stored in the queue and delivered later. Its
+// func-typed fields send requests to the queue.
+type Routes struct {
+	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an EnqueueError.
+	Enqueue func(
+		ctx context.Context, function string, request *wire.StoredRequest, options message.CallOptions,
+	) (id string, err error)
+	// EnqueueStreamed is like Enqueue for a large body, which it streams to the queue. It may also return an
+	// error from reading body.
+	EnqueueStreamed func(
+		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
+		options message.CallOptions,
+	) (id string, err error)
+	// SubmitOp submits a state change, such as a cancellation, to the queue's leader.
+	SubmitOp func(context.Context, *wire.Op) (*wire.OpResult, error)
+	// GetCall reads the state of a call, and GetResult reads the function's stored response.
+	GetCall   func(context.Context, *wire.GetCallRequest) (*wire.GetCallResponse, error)
+	GetResult func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
+	// Streams decides on the callbacks of stream messages.
+	Streams Streams
+	// LongPollSlots limits the number of requests that wait for a call to finish.
+	LongPollSlots *quota.Pool
+	// SubmissionBudget limits the number and memory of the calls that are being submitted at one time.
+	// UploadBudget limits how many of them may have a streamed body.
+	SubmissionBudget, UploadBudget *message.Budget
+	// MaxBodyBytes is the largest request body that an async call may have.
+	MaxBodyBytes int64
+	// MaxKeylessDelay is the maximum SlimFaas-Delay for an external caller without an API key, if keys are
+	// configured. Zero means the same limit as for other callers.
+	MaxKeylessDelay    time.Duration
+	Log                *slog.Logger
+	warnings           *httpapi.ThrottledLog
+	api                *httpapi.API
+	maxInlineBodyBytes int64 // in bytes; larger bodies are streamed to the queue
+}
+
+// Streams is the part of package streamapi that callbacks need.
+type Streams interface {
+	CheckPublic(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string) bool
+	WriteReadError(w http.ResponseWriter, r *http.Request, err error)
+}
+
+// Register registers /async-function, /async-function-callback and /async-calls/{id}.
+func Register(api *httpapi.API, routes Routes) {
+	routes.api = api
+	routes.warnings = &httpapi.ThrottledLog{}
+	routes.maxInlineBodyBytes = httpapi.InlineBodyLimit(api.RequestLimits)
+	api.SetBodyLimit(route.AsyncFunction, message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"})
+	api.Handle(route.AsyncFunction, routes.serveSubmit)
+	api.Handle(route.AsyncCallback, routes.serveCallback)
+	api.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		if r.Method == http.MethodDelete {
+			routes.serveCancelCall(w, r, info)
+			return
+		}
+		routes.serveCallStatus(w, r, info)
+	})
+	api.Handle(route.AsyncResult, routes.serveCallResult)
+}
+
+// serveSubmit enqueues the request as an async call.
+func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	options, err := message.ParseCallOptions(r.Header)
+	if err != nil {
+		httpapi.WriteBadRequest(w, err.Error())
+		return
+	}
+	options.CallerKind = info.Caller.Kind()
+	options.Caller = info.CallerID(r)
+	options.Workload = info.Function.Record().GetWorkload()
+	if !a.checkDelayAllowed(w, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
+		return
+	}
+	reservation, err := a.SubmissionBudget.Reserve(info.QuotaKey())
+	if err != nil {
+		httpapi.RefuseBody(w, r, err, info.BodyLimit)
+		return
+	}
+	defer reservation.Release()
+	serve.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
+	body, bodyStream, err := message.ReadOrStreamBody(w, r, a.maxInlineBodyBytes, info.BodyLimit.Bytes, reservation)
+	switch {
+	case err != nil:
+		httpapi.RefuseBody(w, r, err, info.BodyLimit)
+		return
+	case bodyStream != nil:
+		a.submitLargeBody(w, r, info, bodyStream, options)
+		return
+	}
+	id, err := a.Enqueue(r.Context(), info.Function.Name(), newStoredCall(r, info, body), options)
+	if err != nil {
+		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
+		return
+	}
+	writeAccepted(w, info, id)
+}
+
+// newStoredCall returns the request that the queue stores for an async call.
+func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wire.StoredRequest {
+	stored := message.NewStoredRequest(
+		r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
+	return message.WithEdgePort(stored, info.Port)
+}
+
+// writeAccepted responds to a call that the queue has stored durably.
+func writeAccepted(w http.ResponseWriter, info *httpapi.RequestInfo, id string) {
+	w.Header()[message.HeaderCallID] = []string{id}
+	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
+}
+
+// submitLargeBody enqueues a call whose body is streamed to the queue.
+func (a Routes) submitLargeBody(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, body *message.BodyStream,
+	options message.CallOptions,
+) {
+	defer body.ClearReadDeadline()
+	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
+	if errors.Is(err, message.ErrCallerQuota) {
+		body.CloseConnAfterResponse()
+		httpapi.RefuseOverQuota(w, "concurrent uploads over 1 MiB")
+		return
+	}
+	if err != nil {
+		body.CloseConnAfterResponse()
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"This edge has reached its limit of concurrent uploads over 1 MiB (EDGE_ASYNC_UPLOADS). The request was not "+
+				"processed. Retry later.")
+		w.Header().Set(httpapi.HeaderOutcome, "none")
+		p.Extra = map[string]any{"outcome": "none"}
+		problem.Write(w, p)
+		return
+	}
+	defer uploadSlot.Release()
+	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(), newStoredCall(r, info, nil), body, options)
+	var enqueueErr httpapi.EnqueueError
+	switch {
+	case err == nil:
+		writeAccepted(w, info, id)
+	case errors.As(err, &enqueueErr):
+		body.CloseConnAfterResponse()
+		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
+	default:
+		body.CloseConnAfterResponse()
+		httpapi.RefuseBody(w, r, err, info.BodyLimit)
+	}
+}
+
+// writeEnqueueError tells the caller whether a call that failed with err was enqueued, and how to retry.
+func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempotencyKey bool) {
+	var enqueueErr httpapi.EnqueueError
+	if !errors.As(err, &enqueueErr) {
+		a.Log.Error("enqueuing an async call failed", "err", err)
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_INTERNAL,
+				"The call was not enqueued because of an internal error. Check the edge's log."))
+		return
+	}
+	code, outcome := enqueueErr.Code(), "none"
+	detail := "The call was not enqueued: the queue is unreachable or has no quorum. Retry the request."
+	switch {
+	case enqueueErr.OutcomeUnknown():
+		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
+		detail = "The queue did not confirm the call, so it may or may not be enqueued. Check GET /async-calls/" +
+			enqueueErr.ID() + " before you retry, or the call may run twice."
+		if hasIdempotencyKey {
+			detail = "The queue did not confirm the call, so it may or may not be enqueued. Retry with the same " +
+				message.HeaderIdempotencyKey + ", and it will be enqueued only once."
+		}
+		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
+	case code == wire.Code_CODE_FULL:
+		detail = queueFullDetail(enqueueErr, hasIdempotencyKey)
+	case code == wire.Code_CODE_TOO_LARGE:
+		detail = "The call was not enqueued: its URL and headers are too large. The limit is 64 KiB with a body of up to 1 " +
+			"MiB, and 256 KiB with a larger body."
+	case code == wire.Code_CODE_CONFLICT:
+		w.Header().Set(httpapi.HeaderOutcome, outcome)
+		problem.Write(w, problem.Problem{
+			Type: "urn:slimfaas:idempotency-key-reused", Title: "Idempotency key reused",
+			Status: http.StatusUnprocessableEntity, Extra: map[string]any{"outcome": outcome},
+			Detail: "The call was not enqueued: in the last 24 hours, this function received a different request (method, " +
+				"path, query, content type or body) with the same " + message.HeaderIdempotencyKey + ". Use a new key for each " +
+				"new request.",
+		})
+		return
+	case code != wire.Code_CODE_UNAVAILABLE:
+		a.warnings.Warn(a.Log, "queue rejected an async call as invalid", err)
+		code, detail = wire.Code_CODE_INTERNAL,
+			"The call was not enqueued: the queue rejected this edge's request as invalid. Check that the edges and the queue "+
+				"nodes run the same version."
+	}
+	if code == wire.Code_CODE_UNKNOWN || code == wire.Code_CODE_UNAVAILABLE {
+		a.warnings.Warn(a.Log, "async calls are not being accepted", err)
+	}
+	w.Header().Set(httpapi.HeaderOutcome, outcome)
+	p := problem.FromCode(code, detail)
+	p.Extra = map[string]any{"outcome": outcome}
+	problem.Write(w, p)
+}
+
+// serveCallback serves /async-function-callback/{function}/{id}/{status}, where a function reports the result
+// of an async call to which it has responded with 202. Like SlimFaas for .NET, it responds with 200 whether
+// or not the call exists.
+func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	id, err := callid.ParseElementID(info.Params[0])
+	if err != nil {
+		refuseInvalidCallID(w)
+		return
+	}
+	if !a.checkStreamCallback(w, r, info, id) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	result, err := a.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
+		// The route's parameters after the function's name are the call's ID and its status.
+		Id: id[:], Function: info.Function.Name(), Success: strings.EqualFold(info.Params[1], "success"),
+	}}})
+	if err != nil {
+		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The queue did not confirm the callback. It is safe to send it again."))
+		return
+	}
+	switch code := result.GetCode(); code {
+	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL,
+		wire.Code_CODE_INVALID:
+		a.Log.Warn("callback refused", "call", id.String(), "fn", info.Function.Name(), "code", code.String(),
+			"detail", result.GetDetail())
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The queue did not record the callback. It is safe to send it again."))
+	default: // recorded, or ignored because the call is unknown, finished or belongs to another function
+		w.WriteHeader(http.StatusOK)
+	}
+}
+
+// checkStreamCallback reports whether the caller may report the result of a call, and refuses the request if not. Only
+// internal callers may do so for a message of a private stream, even if the function is public.
+func (a Routes) checkStreamCallback(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, id callid.ID,
+) bool {
+	if !id.IsStreamDelivery() || info.Caller.MayFor(access.ReportAnyMessage, info.Function) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	found, err := a.GetCall(ctx, &wire.GetCallRequest{Id: id[:]})
+	if err != nil {
+		a.Streams.WriteReadError(w, r, err)
+		return false
+	}
+	if found.GetCall() == nil {
+		return true // the callback will be ignored
+	}
+	return a.Streams.CheckPublic(w, r, info, found.GetCall().GetStream())
+}
+
+// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the root path of the
+// call's function.
+func (a Routes) serveCallStatus(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	id, err := callid.ParseElementID(info.Name)
+	if err != nil {
+		httpapi.Refuse(w, validate.NotFound()) // no call has such an id
+		return
+	}
+	wait, release, ok := httpapi.BeginLongPoll(w, info, a.LongPollSlots, "calls")
+	if !ok {
+		return
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(r.Context(), wait+httpapi.QueueTimeout)
+	defer cancel()
+	response, err := a.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
+	if err != nil {
+		a.writeReadErrorOrAbort(w, r, id, err)
+		return
+	}
+	call := response.GetCall()
+	if call == nil {
+		httpapi.Refuse(w, validate.NotFound())
+		return
+	}
+	if a.checkCallAccess(w, r, info, access.ManageCall, call) {
+		httpapi.WriteJSON(w, callview.NewStatus(id, call))
+	}
+}
+
+// checkCallAccess reports whether the caller may perform an action on an async call. If not, it responds as
+// if the call did not exist.
+func (a Routes) checkCallAccess(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, action access.Action, call *wire.Call,
+) bool {
+	if !a.api.ExemptionCoversFunction(call.GetFunction(), info) {
+		httpapi.DeleteCORSHeaders(w.Header())
+		httpapi.Refuse(w, validate.NotFound())
+		return false
+	}
+	id, _ := callid.ParseElementID(info.Name) // the handler has refused an invalid ID
+	resource := access.Resource{IsStreamDelivery: id.IsStreamDelivery()}
+	f, exists := a.api.FindFunction(call.GetFunction())
+	if exists {
+		resource.Function = f
+	}
+	switch decision := access.Decide(&info.Caller, action, resource); {
+	case decision == access.Allow:
+		return true
+	case a.api.AwaitAddress(r, info):
+		return a.checkCallAccess(w, r, info, action, call)
+	case !exists && !a.api.FunctionTableSynced():
+		httpapi.RefuseFunctionTableNotSynced(w)
+	default:
+		httpapi.RefuseAccess(w, action, decision)
+	}
+	return false
+}
+
+func refuseInvalidCallID(w http.ResponseWriter) {
+	httpapi.WriteBadRequest(w, callid.ErrInvalid.Error()+".")
+}

@@ -1,0 +1,139 @@
+// Package eventapi serves /publish-event.
+package eventapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Routes serves /publish-event, which delivers a request to every replica of the subscribed functions.
+type Routes struct {
+	// Publish starts delivering an event, and sends the result for each replica on resultsCh. permitted is
+	// false if the publisher may not reach any subscriber. release is called once, when the request's memory
+	// is no longer needed.
+	Publish func(
+		ctx context.Context, event string, publisher *access.Principal, forwardCredentials bool,
+		request *wire.StoredRequest, release func(),
+	) (resultsCh <-chan []*wire.EventResult, permitted bool, err error)
+	// MaxWorkerMessageBytes returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
+	// no worker subscribes.
+	MaxWorkerMessageBytes func(event, path string, publisher *access.Principal) int64
+	// Budget limits the number and memory of the events that are being delivered at one time.
+	Budget *message.Budget
+	// MaxBodyBytes is the largest request body that an event may have.
+	MaxBodyBytes int64
+}
+
+// Register registers /publish-event.
+func Register(api *httpapi.API, routes Routes) {
+	api.SetBodyLimit(route.PublishEvent, message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"})
+	api.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		if !api.FunctionTableSynced() {
+			httpapi.RefuseFunctionTableNotSynced(w)
+			return
+		}
+		if info.Caller.MayGainPermissions() && dependsOnPublisher(api.Functions, info) {
+			api.AwaitAddress(r, info)
+		}
+		routes.servePublish(w, r, info)
+	})
+}
+
+// dependsOnPublisher reports whether an event might be delivered differently if its publisher were a replica. An event
+// without subscribers counts too, so that it cannot be told from a private one by the time that its refusal takes.
+func dependsOnPublisher(functions *replica.Set, info *httpapi.RequestInfo) bool {
+	subscribers := functions.Subscribers(info.Name)
+	if len(subscribers) == 0 || functions.HasMultipleNamespaces() {
+		return true
+	}
+	return slices.ContainsFunc(subscribers, func(f *replica.Function) bool {
+		subscription := access.Resource{Function: f, Event: info.Name, Path: info.Subpath}
+		return access.Decide(&info.Caller, access.ReachSubscriber, subscription) != access.Allow
+	})
+}
+
+// eventResult is the outcome of delivering an event to one replica.
+type eventResult struct {
+	Function   string `json:"Function"`
+	Replica    string `json:"Replica"`
+	Status     uint32 `json:"Status"` // 0 if there was no response
+	Attempts   uint32 `json:"Tries"`
+	Error      string `json:"Error"` // empty if delivered
+	DurationMs uint64 `json:"DurationMs"`
+}
+
+func (e Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	reservation, err := e.Budget.Reserve(info.QuotaKey())
+	if err != nil {
+		httpapi.RefuseBody(w, r, err, info.BodyLimit)
+		return
+	}
+	body, ok := httpapi.ReadBody(w, r, info.BodyLimit, reservation)
+	if !ok || !e.checkEventFitsWorkers(w, r, info, int64(len(body))) {
+		reservation.Release()
+		return
+	}
+	request := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	forwardCredentials := strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true")
+	resultsCh, permitted, err := e.Publish(r.Context(), info.Name, &info.Caller, forwardCredentials, request,
+		reservation.Release)
+	switch {
+	case err != nil:
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+				"This edge is shutting down, and the event was not delivered. Publish it again."))
+		return
+	case !permitted:
+		httpapi.Refuse(w, validate.NotFound())
+		return
+	}
+	var results []*wire.EventResult
+	select {
+	case results = <-resultsCh:
+	case <-r.Context().Done(): // the caller disconnected; delivery continues
+		panic(http.ErrAbortHandler)
+	}
+	if !httpapi.ParsePreferences(r.Header["Prefer"]).ReturnRepresentation {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	entries := make([]eventResult, len(results))
+	for i, result := range results {
+		entries[i] = eventResult{
+			Function: result.GetFunction(), Replica: result.GetReplica(), Status: result.GetStatus(),
+			Attempts: result.GetTries(),
+			Error:    result.GetError(), DurationMs: result.GetDurationMs(),
+		}
+	}
+	w.Header().Set("Preference-Applied", "return=representation")
+	httpapi.WriteJSON(w, entries)
+}
+
+// checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
+// case.
+func (e Routes) checkEventFitsWorkers(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, bodyBytes int64,
+) bool {
+	// A body this small fits into any worker's messages, so the subscribers need not be looked up.
+	if bodyBytes < protocol.DefaultMaxMessageSize/4 || e.MaxWorkerMessageBytes == nil {
+		return true
+	}
+	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, info.Subpath, &info.Caller)
+	if limit := httpapi.WorkerBodyLimit(maxMessageBytes, r); maxMessageBytes > 0 && bodyBytes > limit.Bytes {
+		problem.Write(w, limit.TooLargeProblem())
+		return false
+	}
+	return true
+}

@@ -1,0 +1,10 @@
+package eventapi
+
+import "github.com/slimfaas/slimfaas/edge/internal/httpapi"
+
+// JSON has the types of the routes' bodies.
+var JSON = httpapi.JSONTypes{
+	Responses: map[string]any{
+		"POST /publish-event/{}/…": []eventResult{},
+	},
+}

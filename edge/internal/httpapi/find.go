@@ -1,0 +1,49 @@
+package httpapi
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+)
+
+// FindFunction looks up a function by its exact name, then as name.namespace, and then as a short name in
+// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively.
+func (a *API) FindFunction(name string) (*replica.Function, bool) {
+	if f, ok := a.Functions.Get(name); ok {
+		return f, true
+	}
+	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.HasWorkers() {
+		return f, true
+	}
+	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
+		f, ok := a.Functions.Get(name[:dot])
+		if ok && f.Record().GetNamespace() == name[dot+1:] {
+			return f, true
+		}
+	}
+	return a.Functions.GetInOwnNamespace(name)
+}
+
+// CanonicalFunctionName returns the name under which the function table lists a function, or name itself if
+// this edge does not know the function.
+func (a *API) CanonicalFunctionName(name string) string {
+	if f, ok := a.FindFunction(name); ok {
+		return f.Name()
+	}
+	return name
+}
+
+// FindFunctionOrRefuse returns the function that the request names. If there is none, it writes the error response.
+func (a *API) FindFunctionOrRefuse(w http.ResponseWriter, info *RequestInfo) (f *replica.Function, ok bool) {
+	f, ok = a.FindFunction(info.Name)
+	switch {
+	case ok:
+	case !a.FunctionTableSynced():
+		RefuseFunctionTableNotSynced(w)
+	default:
+		Refuse(w, validate.NotFound())
+	}
+	return f, ok
+}

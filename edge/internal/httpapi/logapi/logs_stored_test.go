@@ -1,0 +1,36 @@
+package logapi
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestStoredRunOutputIsNeverPassedOffAsFiltered(t *testing.T) {
+	t.Parallel()
+	run := &wire.JobRun{BegunUnixMs: 2000, EndedUnixMs: 4000, Output: []byte("a\nb\n")}
+	before, during, after := time.Unix(1, 0), time.Unix(3, 0), time.Unix(5, 0)
+	for _, c := range []struct {
+		options         logquery.Options
+		readErr         error
+		want            string
+		wantUnsupported bool
+	}{
+		{logquery.Options{TailLines: 1}, queueclient.ErrNoLog, "b\n", false},
+		{logquery.Options{TailLines: 9, Since: before}, queueclient.ErrNoLog, "a\nb\n", false},
+		{logquery.Options{TailLines: 9, Since: after}, queueclient.ErrNoLog, "", false},
+		{logquery.Options{TailLines: 9, Since: during}, nil, "", false},
+		{logquery.Options{TailLines: 9, Since: during}, queueclient.ErrNoLog, "", true},
+		{logquery.Options{TailLines: 9, Timestamps: true}, queueclient.ErrNoLog, "", true},
+	} {
+		var out strings.Builder
+		err := writeStoredOutput(&out, run, c.options, c.readErr)
+		if out.String() != c.want || isUnsupported(err) != c.wantUnsupported || (err != nil) != c.wantUnsupported {
+			t.Errorf("%+v: got %q, %v", c, out.String(), err)
+		}
+	}
+}

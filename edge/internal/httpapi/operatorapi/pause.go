@@ -1,0 +1,186 @@
+package operatorapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// A response to /pause waits up to pauseVisibleTimeout until this edge's function table shows the change.
+	pauseVisibleTimeout      = 2 * time.Second
+	pauseVisiblePollInterval = 10 * time.Millisecond
+
+	// The default and the maximum of keepAwakeRequest.TimeoutSeconds.
+	defaultKeepAwakeSeconds = 90
+	maxKeepAwakeSeconds     = 24 * 60 * 60
+)
+
+// refusePaused refuses an operator request that would change the replicas of a paused function.
+func refusePaused(w http.ResponseWriter, f *replica.Function) {
+	problem.Write(w, problem.Problem{
+		Status: http.StatusConflict, Type: problem.TypePaused, Title: "Function paused",
+		Detail: f.Name() + " is paused and stays at zero replicas. Run `slimfaas resume " + f.Name() + "` first.",
+	})
+}
+
+// servePause serves PUT and DELETE /pause/{function}. Both are idempotent.
+func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	if !ok {
+		return
+	}
+	wantsPause := r.Method == http.MethodPut
+	if wantsPause && !o.checkPausable(w, r, f) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	state, err := o.FetchCoordinationState(ctx)
+	if err != nil {
+		o.writeUnconfirmedChange(w, err)
+		return
+	}
+	// A pause is stored under a key that the scaler provides in the function table (PauseSubject), or under
+	// the function's name if there is none. Package hold builds and reads the scaling overrides for pausing
+	// and for keeping awake.
+	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
+	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
+	var ops []*wire.Op
+	switch {
+	case wantsPause && !isPaused:
+		ops = append(ops, hold.PauseOp(pauseKey))
+	case !wantsPause && isPaused:
+		ops = hold.ResumeOps(activePause)
+	}
+	if !o.applyOverrides(ctx, w, ops...) {
+		return
+	}
+	o.Log.Info("operator paused or resumed a function", "fn", f.Name(), "paused", wantsPause)
+	ctx, cancel = context.WithTimeout(r.Context(), pauseVisibleTimeout)
+	defer cancel()
+	for f.Paused() != wantsPause {
+		if !notify.Sleep(ctx, pauseVisiblePollInterval) {
+			w.WriteHeader(http.StatusAccepted) // stored, but no scaler has applied it yet
+			return
+		}
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// checkPausable asks the leading scaler whether it would honor a pause, and gives it the pause's timeout. If not, it
+// writes the error response and returns false. A scaler that is too old to support pausing leaves the Scaler field
+// of its response empty.
+func (o Routes) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
+	drainTimeoutMs, ok := parseDrainTimeout(w, r)
+	if !ok {
+		return false
+	}
+	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{
+		Function: f.Name(), CheckPause: true, DrainTimeoutMs: drainTimeoutMs,
+	})
+	refusalReason := response.GetProblem()
+	switch {
+	case err != nil:
+		o.Log.Warn("pause check by the scaler failed", "fn", f.Name(), "err", err)
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The leading scaler did not respond within "+scalerTimeout.String()+", so nothing was changed. Check that a "+
+				"scaler is running, then retry.")
+		p.Title = "Scaler unavailable"
+		problem.Write(w, p)
+		return false
+	case !response.GetFound():
+		httpapi.Refuse(w, validate.NotFound())
+		return false
+	case response.GetScaler() == "":
+		refusalReason = "the leading scaler runs an older release that would wake it; finish the upgrade first"
+	case refusalReason == "":
+		return true
+	}
+	problem.Write(w, problem.Problem{
+		Status: http.StatusConflict, Type: "urn:slimfaas:not-paused", Title: "Function cannot be paused",
+		Detail: f.Name() + " cannot be paused: " + refusalReason + ".",
+	})
+	return false
+}
+
+// keepAwakeRequest is the optional body of PUT /keep-awake.
+type keepAwakeRequest struct {
+	TimeoutSeconds int64 `json:"TimeoutSeconds"`
+}
+
+// serveKeepAwake serves /keep-awake. PUT wakes every function and keeps it awake, GET reports the progress,
+// and DELETE lets functions sleep again.
+func (o Routes) serveKeepAwake(w http.ResponseWriter, r *http.Request) {
+	op := hold.AllowSleepOp()
+	switch r.Method {
+	case http.MethodGet:
+		o.writeKeepAwakeProgress(w)
+		return
+	case http.MethodPut:
+		request := keepAwakeRequest{TimeoutSeconds: defaultKeepAwakeSeconds}
+		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBodyBytes))
+		decoder.DisallowUnknownFields()
+		err := decoder.Decode(&request)
+		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 ||
+			request.TimeoutSeconds > maxKeepAwakeSeconds {
+			httpapi.WriteBadRequest(w,
+				"The body must be empty or like {\"TimeoutSeconds\":90}, with a timeout between 1 second and 24 hours.")
+			return
+		}
+		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	if o.applyOverrides(ctx, w, op) {
+		o.Log.Info("operator changed the keep-awake override", "awake", r.Method == http.MethodPut)
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+func (o Routes) writeKeepAwakeProgress(w http.ResponseWriter) {
+	if !o.api.FunctionTableSynced() {
+		httpapi.RefuseFunctionTableNotSynced(w)
+		return
+	}
+	var records []*wire.FunctionRecord
+	for _, f := range o.api.Functions.All() {
+		records = append(records, f.Record())
+	}
+	httpapi.WriteJSON(w, hold.ProgressOf(records))
+}
+
+// applyOverrides submits operations on scaling overrides (pause, keep-awake) to the queue, in order. If one
+// fails, it writes the error response and returns false.
+func (o Routes) applyOverrides(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
+	for _, op := range ops {
+		result, err := o.SubmitOp(ctx, op)
+		// CODE_NOT_FOUND means that the override to remove is already gone.
+		if err == nil && result.GetCode() != wire.Code_CODE_OK && result.GetCode() != wire.Code_CODE_NOT_FOUND {
+			err = errors.New(result.GetCode().String() + ": " + result.GetDetail())
+		}
+		if err != nil {
+			o.writeUnconfirmedChange(w, err)
+			return false
+		}
+	}
+	return true
+}
+
+func (o Routes) writeUnconfirmedChange(w http.ResponseWriter, err error) {
+	o.Log.Warn("operator request not stored", "err", err)
+	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+		"The queue did not confirm the change. It is safe to repeat the request."))
+}

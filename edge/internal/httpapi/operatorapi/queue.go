@@ -1,0 +1,83 @@
+package operatorapi
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// QueueRoutes configures the operator routes that the edge forwards to the queue. A wire.AskRequest is such a
+// forwarded HTTP request, and a wire.AskResponse its response.
+type QueueRoutes struct {
+	// SendToLeader sends a request to the queue's leader.
+	SendToLeader func(context.Context, *wire.AskRequest) (*wire.AskResponse, error)
+	// FlushStats returns once the edges and scalers have submitted their latest statistics.
+	FlushStats func(context.Context)
+	Log        *slog.Logger
+
+	api *httpapi.API
+}
+
+// RegisterQueue registers the routes that the queue's leader serves, such as /dead-letters and /history.
+func RegisterQueue(api *httpapi.API, q QueueRoutes) {
+	q.api = api
+	for family := range route.QueueFamilies {
+		api.Handle(family, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+			if family == route.History || family == route.Savings {
+				q.FlushStats(r.Context())
+			}
+			q.forwardToQueue(w, r, info)
+		})
+	}
+}
+
+// queueMutationTimeout is the timeout for a mutating request, which may affect all dead letters of a function.
+const queueMutationTimeout = 60 * time.Second
+
+func (q QueueRoutes) forwardToQueue(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	path, functionName := "/"+info.Family.FirstSegment(), info.Name
+	if functionName != "" {
+		// The queue expects the route's pattern, with "{}" in place of the function's name.
+		path += "/{}" + strings.TrimSuffix(info.Subpath, "/")
+	} else {
+		query, _ := url.ParseQuery(info.Query) // the queue reports an invalid query
+		functionName = query.Get("function")
+	}
+	isMutation, timeout := r.Method != http.MethodGet, httpapi.QueueTimeout
+	if isMutation {
+		timeout = queueMutationTimeout
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	response, err := q.SendToLeader(ctx, &wire.AskRequest{
+		Method: r.Method, Route: []byte(path), Function: []byte(q.api.CanonicalFunctionName(functionName)),
+		Query:    []byte(info.Query),
+		Operator: info.Caller.May(access.Operate),
+	})
+	log := q.Log.With("route", r.Method+" "+path, "fn", functionName)
+	if err != nil {
+		if isMutation || r.Context().Err() == nil {
+			log.Warn("operator request to the queue failed", "err", err)
+		}
+		var problems httpapi.QueueProblems
+		if isMutation {
+			problems.Unknown = problem.FromCode(wire.Code_CODE_UNKNOWN, "The operation may have been applied in part or in "+
+				"full. List the calls to see what remains, or repeat the request to continue.")
+		}
+		problem.Write(w, problems.For(err))
+		return
+	}
+	if isMutation && response.GetStatus() == http.StatusOK {
+		log.Info("operator modified stored calls", "did", string(response.GetBody()))
+	}
+	httpapi.RelayResponse(w, response)
+}

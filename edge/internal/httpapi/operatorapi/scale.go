@@ -1,0 +1,130 @@
+package operatorapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// scaleRequest is the body of PUT /scale, which sets a function's replica count for a limited time.
+type scaleRequest struct {
+	Replicas   *int32 `json:"Replicas"`
+	ForSeconds *int64 `json:"ForSeconds"`
+	Force      bool   `json:"Force"` // stop replicas without waiting for their idle check
+}
+
+// serveScale serves PUT /scale/{function}. It stores the requested replica count in the queue, and responds
+// like /explain/{function}.
+func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	if !ok {
+		return
+	}
+	if f.Paused() {
+		refusePaused(w, f)
+		return
+	}
+	var request scaleRequest
+	replicas, duration, err := request.parse(r, f, o.MaxReplicas)
+	if err != nil {
+		httpapi.Refuse(w, validate.Refusal{
+			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error(),
+		})
+		return
+	}
+	// NoScaleDown is the reason why the function must not be scaled down, and Wanted is its desired replica
+	// count.
+	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
+		problem.Write(w, problem.Problem{
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "Function cannot be scaled down",
+			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
+		})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	result, err := o.SubmitOp(ctx, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
+		Function: f.Name(), Replicas: replicas, ForMs: uint64(duration.Milliseconds()),
+	}}})
+	if err != nil || result.GetCode() != wire.Code_CODE_OK {
+		o.Log.Warn("scale not recorded", "fn", f.Name(), "replicas", replicas, "code", result.GetCode().String(), "err", err)
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+				"The queue did not confirm the change. It is safe to repeat the request."))
+		return
+	}
+	if request.Force && !o.applyOverrides(ctx, w, hold.ForceOp(f.Name(), replicas, duration)) {
+		return
+	}
+	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration,
+		"force", request.Force)
+	response, err := o.requestExplanation(r.Context(), f.Name())
+	if err != nil || !response.GetFound() { // not a failure: the request is stored, and a scaler will apply it
+		o.Log.Warn("explain request to the scaler failed", "fn", f.Name(), "err", err)
+		httpapi.WriteJSON(w, localFunctionStateOf(f))
+		return
+	}
+	writeRawJSON(w, response.GetJson())
+}
+
+// parse reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
+// ReplicaMax.
+func (request *scaleRequest) parse(
+	r *http.Request, f *replica.Function, maxReplicas int,
+) (replicas int32, duration time.Duration, err error) {
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBodyBytes+1))
+	if err != nil || len(body) > maxScaleBodyBytes {
+		return 0, 0, fmt.Errorf("the body must be a JSON object of at most %d bytes", maxScaleBodyBytes)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(request); err != nil {
+		return 0, 0, fmt.Errorf("the body must be like {\"Replicas\":2,\"ForSeconds\":60}: %w", err)
+	}
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
+		return 0, 0, errors.New("unexpected data after the JSON object")
+	}
+	if request.Replicas == nil {
+		return 0, 0, errors.New("Replicas is missing") //nolint:staticcheck // starts with a JSON field name
+	}
+	duration = defaultScaleDuration
+	if request.ForSeconds != nil {
+		if *request.ForSeconds < 1 || *request.ForSeconds > int64(maxScaleDuration/time.Second) {
+			return 0, 0, fmt.Errorf("ForSeconds is %d, but must be from 1 to %d",
+				*request.ForSeconds, int64(maxScaleDuration/time.Second))
+		}
+		duration = time.Duration(*request.ForSeconds) * time.Second
+	}
+	spec := f.Spec()
+	minReplicas, maxReplicasText := spec.ReplicasMin, "any number"
+	if spec.Scale != nil && spec.Scale.ReplicaMax != nil {
+		maxReplicas = *spec.Scale.ReplicaMax
+	}
+	if maxReplicas > 0 {
+		maxReplicasText = strconv.Itoa(maxReplicas)
+	}
+	if *request.Replicas == 0 && minReplicas > 0 {
+		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, use POST "+
+			"/restart/%[1]s", f.Name(), minReplicas)
+	}
+	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
+		maxReplicas > 0 && requestedReplicas > maxReplicas {
+		//nolint:staticcheck // starts with a JSON field name
+		return 0, 0, fmt.Errorf("Replicas is %d, but must be from %d (ReplicasMin) to %s for %s",
+			requestedReplicas, minReplicas, maxReplicasText, f.Name())
+	}
+	return *request.Replicas, duration, nil
+}

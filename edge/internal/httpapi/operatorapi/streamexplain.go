@@ -1,0 +1,84 @@
+package operatorapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// addStreamWarnings adds what the queue knows about a function's streams to the Warnings of the scaler's explanation.
+func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation []byte) []byte {
+	f, ok := o.api.Functions.Get(name)
+	if !ok || len(f.Spec().SubscribeStreams) == 0 {
+		return explanation
+	}
+	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
+	defer cancel()
+	all, err := o.ListStreams(ctx)
+	var added []string
+	if err == nil && f.Record().GetListsStreams() {
+		added = describeStreamConflicts(name, f.Spec().SubscribeStreams, all)
+	} else if errors.Is(err, queueclient.ErrLeaderTooOld) {
+		added = []string{function.AnnotationSubscribeStream + " has no effect yet: " + streams.ReasonOutdatedQueue}
+	}
+	return appendWarnings(explanation, added...)
+}
+
+// appendWarnings returns the scaler's explanation with more Warnings.
+func appendWarnings(explanation []byte, added ...string) []byte {
+	if len(added) == 0 {
+		return explanation
+	}
+	return editExplanation(explanation, func(fields map[string]json.RawMessage) {
+		var warnings []string
+		_ = json.Unmarshal(fields["Warnings"], &warnings)                // an older scaler sends none
+		fields["Warnings"], _ = json.Marshal(append(warnings, added...)) // strings always encode
+	})
+}
+
+// editExplanation returns the scaler's explanation after edit has changed its fields.
+func editExplanation(explanation []byte, edit func(fields map[string]json.RawMessage)) []byte {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(explanation, &fields) != nil || fields == nil {
+		return explanation
+	}
+	edit(fields)
+	edited, _ := json.Marshal(fields) // all of it is valid JSON
+	return edited
+}
+
+// describeStreamConflicts returns a line for each stream that refuses the named function, or whose retention is not the
+// one that the function asks for.
+func describeStreamConflicts(name string, wanted []function.StreamSubscription, all []streams.Stream) (lines []string) {
+	for _, want := range wanted {
+		i := slices.IndexFunc(all, func(s streams.Stream) bool { return s.Name == want.Name })
+		if i < 0 {
+			lines = append(lines, "stream "+want.Name+" has not been created; if this lasts, QUEUE_MAX_STREAMS is reached")
+			continue
+		}
+		stream := &all[i]
+		if j := slices.IndexFunc(stream.Refused, func(r streams.Refusal) bool { return r.Function == name }); j >= 0 {
+			lines = append(lines, "not subscribed to stream "+want.Name+": "+stream.Refused[j].Reason)
+			continue
+		}
+		const format = "the subscribers of stream %s disagree about %s, so the largest value applies: %v instead of %v"
+		if stream.MaxAgeSeconds > int64(want.MaxAgeSeconds) {
+			lines = append(lines, fmt.Sprintf(format, want.Name, function.AnnotationStreamMaxAge,
+				typed.FormatDuration(time.Duration(stream.MaxAgeSeconds)*time.Second),
+				typed.FormatDuration(time.Duration(want.MaxAgeSeconds)*time.Second)))
+		}
+		if stream.MaxLength > uint64(want.MaxLength) {
+			lines = append(lines,
+				fmt.Sprintf(format, want.Name, function.AnnotationStreamMaxLength, stream.MaxLength, want.MaxLength))
+		}
+	}
+	return lines
+}

@@ -1,0 +1,21 @@
+package operatorapi
+
+import (
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/shared/hold"
+)
+
+// JSON has the types of the routes' bodies.
+var JSON = httpapi.JSONTypes{
+	Responses: map[string]any{
+		"GET /async-calls/{}/details":    callDetails{},
+		"GET /activity/{}":               activityResponse{},
+		"GET /keep-awake":                hold.Progress{},
+		"GET /cluster":                   clusterStatus{},
+		"PUT /scale/{} without a scaler": localFunctionState{},
+	},
+	Requests: map[string]any{
+		"PUT /scale/{}":   scaleRequest{},
+		"PUT /keep-awake": keepAwakeRequest{},
+	},
+}

@@ -1,0 +1,60 @@
+package statusapi
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+)
+
+// errFirstMessageSent ends the stream for a request with ?once.
+var errFirstMessageSent = errors.New("only one message was requested")
+
+// Dashboard serves the dashboard's static files and its stream of updates.
+type Dashboard struct {
+	// StreamEvents calls write with each encoded server-sent event, until ctx is done or write fails.
+	StreamEvents func(ctx context.Context, write func([]byte) error) error
+	// InternalAddr returns the address of the internal listener, which serves the dashboard.
+	InternalAddr func() net.Addr
+}
+
+// register adds the event stream at /live and the static files at /front. The dashboard itself is
+// then served at / on the internal listener.
+func (d *Dashboard) register(a *httpapi.API) {
+	a.Handle(route.DashboardStream, d.serveStream)
+	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		if !assets.Serve(w, r, strings.TrimPrefix(info.Subpath, "/")) {
+			httpapi.Refuse(w, validate.NotFound())
+		}
+	})
+}
+
+func (d *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *httpapi.RequestInfo) {
+	h := w.Header()
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
+	sendOnlyOne := r.URL.Query().Has("once")
+	controller := http.NewResponseController(w)
+	_ = d.StreamEvents(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
+		if err := controller.SetWriteDeadline(time.Now().Add(httpapi.StreamWriteTimeout)); err != nil &&
+			!errors.Is(err, http.ErrNotSupported) {
+			return err
+		}
+		if _, err := w.Write(message); err != nil {
+			return err
+		}
+		if sendOnlyOne {
+			return errFirstMessageSent
+		}
+		return controller.Flush()
+	})
+	_ = controller.SetWriteDeadline(time.Time{}) // the connection may be reused
+}

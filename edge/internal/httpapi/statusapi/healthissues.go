@@ -1,0 +1,53 @@
+package statusapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/shared/portview"
+)
+
+// healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
+// the queue, so that an unresponsive queue is reported as an issue.
+const healthCheckTimeout = 3 * time.Second
+
+// addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
+// if the request has the query parameter "troubles" and the caller may use the operator routes.
+// With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead. An older edge ignores that
+// parameter, and so still reports its issues.
+func (h *Home) addHealthIssues(response *homeResponse, r *http.Request, info *httpapi.RequestInfo) {
+	if h.HealthIssues == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
+		return
+	}
+	if h.Diagnose != nil && r.URL.Query().Has("checks") {
+		response.Checks = h.Diagnose(r.Context())
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)
+	defer cancel()
+	issues, ok := h.HealthIssues(ctx)
+	if !ok {
+		return
+	}
+	response.Issues = health.Summarize(issues)
+	worstIssues := health.WorstByFunction(issues)
+	response.NowUnixMs = time.Now().UnixMilli()
+	var summaries map[string]dashboard.FunctionSummary
+	if h.FunctionSummaries != nil {
+		summaries = h.FunctionSummaries()
+	}
+	for i := range response.Functions {
+		entry := &response.Functions[i]
+		entry.IssueKind, entry.IssueText = worstIssues[entry.Name].Kind, worstIssues[entry.Name].Text
+		entry.FunctionSummary = summaries[entry.Name]
+		if f, ok := h.api.FindFunction(entry.Name); ok {
+			entry.Address = h.PublicListener.WithHost(dashboard.HostOf(f))
+			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package streamapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/async"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const publishRetryAdvice = "If you publish the message again, subscribers may receive it twice."
+
+// servePublish stores the request as a message of a stream.
+func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	if !function.ValidStreamName(info.Name) {
+		streams.WriteProblem(w, streams.InvalidName())
+		return
+	}
+	s.awaitAddressForPrivatePath(r, info)
+	caller := s.identifyCaller(w, info)
+	if caller == nil {
+		return
+	}
+	reservation, err := s.Budget.Reserve(info.QuotaKey())
+	if err != nil {
+		httpapi.RefuseBody(w, r, err, info.BodyLimit)
+		return
+	}
+	defer reservation.Release()
+	serve.IgnoreDisconnect(r) // a message sent to the queue is stored even if the caller disconnects
+	body, bodyStream, err := message.ReadOrStreamBody(w, r, s.maxInlineBodyBytes, maxMessageBytes(info), reservation)
+	switch {
+	case err != nil:
+		refuseMessageBody(w, r, info, err)
+	case bodyStream != nil:
+		s.publishLargeBody(w, r, info, caller, bodyStream)
+	default:
+		s.publishInline(w, r, info, caller, body)
+	}
+}
+
+// awaitAddressForPrivatePath keeps the message of a new replica from being stored as that of an external publisher,
+// which a subscriber's private path would turn into a dead letter.
+func (s *Routes) awaitAddressForPrivatePath(r *http.Request, info *httpapi.RequestInfo) {
+	functions := s.api.Functions
+	if !info.Caller.MayGainPermissions() || !functions.MayBeStarting(info.Caller.Addr) {
+		return
+	}
+	if slices.ContainsFunc(functions.All(), func(f *replica.Function) bool {
+		_, isSubscribed := f.Spec().StreamSubscription(info.Name)
+		return isSubscribed && access.IsExplicitlyPrivate(f.Spec(), info.Subpath)
+	}) {
+		s.api.AwaitAddress(r, info)
+	}
+}
+
+// publishInline publishes a message whose body fits into one queue operation.
+func (s *Routes) publishInline(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
+) {
+	id, err := callid.New()
+	if err != nil {
+		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The message was not stored: "+err.Error()+"."))
+		return
+	}
+	s.publish(w, r, info, &wire.PublishMessage{Id: id[:], Caller: caller, BodySize: uint64(len(body))}, body)
+}
+
+func maxMessageBytes(info *httpapi.RequestInfo) int64 {
+	return min(streams.MaxBodyBytes, info.BodyLimit.Bytes)
+}
+
+func refuseMessageBody(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, err error) {
+	if errors.Is(err, message.ErrTooLarge) {
+		streams.WriteProblem(w, streams.TooLarge(maxMessageBytes(info)))
+		return
+	}
+	httpapi.RefuseBody(w, r, err, info.BodyLimit)
+}
+
+// publishLargeBody uploads a body in parts and then publishes it. A dry run comes first, so that a caller without
+// access cannot make the queue store parts.
+func (s *Routes) publishLargeBody(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body *message.BodyStream,
+) {
+	defer body.ClearReadDeadline()
+	connection := w.Header()["Connection"]
+	body.CloseConnAfterResponse() // unless the whole body is read
+	if s.UploadSlots.Take(info.QuotaKey(), 1) != nil {
+		streams.WriteProblem(w, streams.Full("this edge has reached its total or per-caller limit of concurrent uploads "+
+			"over 1 MiB (EDGE_ASYNC_UPLOADS). Retry later."))
+		return
+	}
+	defer s.UploadSlots.Release(info.QuotaKey(), 1)
+	if !caller.GetInNamespace() && s.api.AwaitAddress(r, info) { // the body cannot be sent twice
+		caller = s.identifyCaller(w, info)
+	}
+	if caller == nil || !s.checkPublish(w, r, info, info.Name, caller) {
+		return
+	}
+	err := s.Upload(r.Context(), body, info.Caller.Kind(), func(m *wire.PublishMessage) (isRefused bool) {
+		w.Header()["Connection"] = connection
+		m.Caller = caller
+		return s.publish(w, r, info, m, nil)
+	})
+	_, isQueueError := errors.AsType[*async.EnqueueError](err)
+	switch {
+	case errors.Is(err, async.ErrQueueFull):
+		streams.WriteProblem(w, streams.Full("the queue has no space for another large body. Retry later."))
+	case isQueueError: // whatever became of a part, there is no message
+		s.warnings.Warn(s.Log, "uploading a message body failed", err)
+		streams.WriteProblem(w, streams.Unavailable(httpapi.ReasonUnreachable))
+	case err != nil:
+		refuseMessageBody(w, r, info, err)
+	}
+}
+
+// publish completes m from the request, sends it to the queue and responds. It reports whether the message is certain
+// not to be stored.
+func (s *Routes) publish(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, m *wire.PublishMessage, body []byte,
+) (isRefused bool) {
+	payload, err := proto.Marshal(s.newStoredMessage(r, info, m.GetCaller(), body))
+	if err != nil {
+		httpapi.WriteBadRequest(w, "The message was not stored: its path, query and headers must be valid UTF-8.")
+		return true
+	}
+	if len(payload) > wire.MaxPayload {
+		problem.Write(w, problem.FromCode(wire.Code_CODE_TOO_LARGE,
+			"The message was not stored: its URL and headers are too large."))
+		return true
+	}
+	m.Stream, m.Payload = info.Name, payload
+	ctx, cancel := context.WithTimeout(r.Context(), async.AcceptTimeout)
+	defer cancel()
+	result, err := s.Publish(ctx, m)
+	switch {
+	case err != nil:
+		s.writeQueueError(w, r, err, publishRetryAdvice)
+		return !errors.Is(err, queueclient.ErrOutcomeUnknown)
+	case result.GetCode() == wire.Code_CODE_OK:
+		writePublished(w, info.Name, string(result.GetId()))
+		return false
+	}
+	// A job run that has just started may not have been recognized as an internal caller.
+	refusal := result.GetData().GetAnswer()
+	if refusal.GetStatus() == http.StatusNotFound && m.GetParts() == 0 && !m.GetCaller().GetInNamespace() &&
+		s.api.AwaitAddress(r, info) {
+		caller := s.identifyCaller(w, info)
+		if caller == nil {
+			return true
+		}
+		if caller.GetInNamespace() {
+			s.publishInline(w, r, info, caller, body)
+			return true
+		}
+	}
+	relayStreamResponse(w, info, refusal)
+	return true
+}
+
+// newStoredMessage returns the request that subscribers will receive.
+//
+// Credentials follow the rules of events. A message from a replica or a job run stays in its namespace, so it keeps
+// them. Anyone else's credentials go only to the one namespace that the installation has now, and to none if it has
+// several, unless the publisher asks to forward them.
+func (s *Routes) newStoredMessage(
+	r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
+) *wire.StoredRequest {
+	stored := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	stored.Publisher = access.PublisherOf(caller)
+	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true") {
+		credentials := message.TakeCredentials(stored)
+		if namespace, ok := s.api.Functions.OnlyNamespace(); ok && len(credentials) > 0 {
+			stored.Publisher.Credentials, stored.Publisher.CredentialsNamespace = credentials, namespace
+		}
+	}
+	return stored
+}
+
+var jsonContentType = []string{"application/json; charset=utf-8"}
+
+// writePublished responds with a streams.Published. Neither a valid name nor an ID needs escaping.
+func writePublished(w http.ResponseWriter, stream, id string) {
+	header := w.Header()
+	header["Content-Type"] = jsonContentType
+	header["Location"] = []string{"/data/streams/" + stream + "/messages/" + id}
+	w.WriteHeader(http.StatusAccepted)
+	_, _ = w.Write([]byte(`{"Stream":"` + stream + `","MessageId":"` + id + `"}`)) // fails only if the caller is gone
+}

@@ -1,0 +1,94 @@
+// Package workerapi serves /ws, where workers connect.
+package workerapi
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/worker"
+)
+
+// Routes configures /ws. A worker is a process that connects there by WebSocket, and registers a
+// function name to receive that function's calls.
+type Routes struct {
+	// Accept takes over the connection of an authorized worker.
+	Accept func(http.ResponseWriter, *http.Request, worker.Identity)
+	// AllowAnyone lets anyone register any name. A worker that is admitted only by this setting counts as external.
+	AllowAnyone bool
+	// OnPublicListener serves /ws on the public and internal listeners too.
+	OnPublicListener bool
+
+	api *httpapi.API
+}
+
+// Register registers /ws, and returns the handler for the workers' own listener.
+func Register(api *httpapi.API, routes Routes) http.Handler {
+	routes.api = api
+	api.OpenWorkers = routes.AllowAnyone
+	api.SetPrecheck(route.Worker, routes.authenticateWorker)
+	serveConnect := func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		identity, ok := routes.workerIdentity(info)
+		if !ok {
+			httpapi.RefuseAccess(w, access.RegisterWorker, access.DenyNoKey)
+			return
+		}
+		routes.Accept(w, r, identity)
+	}
+	if routes.OnPublicListener {
+		api.Handle(route.Worker, serveConnect)
+	}
+	return api.SingleRouteHandler(route.Worker, serveConnect)
+}
+
+// authenticateWorker completes the principal of a worker. Who that is matters, because a worker receives the calls of
+// the name that it registers, including the callers' credentials.
+func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) bool {
+	if !worker.IsUpgradeRequest(r) {
+		httpapi.WriteBadRequest(w, "Expected a WebSocket request.")
+		return false
+	}
+	// WebSocket clients often cannot set headers, so the key may be in the URL.
+	_, password, _ := r.BasicAuth()
+	info.Caller.KeyHolder = cmp.Or(info.Caller.KeyHolder, routes.api.CallerKeys.HolderOf(password),
+		routes.api.CallerKeys.HolderOf(r.URL.Query().Get("key")))
+	if info.Caller.KeyHolder == "" {
+		routes.api.AwaitAddress(r, info)
+	}
+	if !routes.api.FunctionTableSynced() && !info.Caller.May(access.RegisterWorker) {
+		httpapi.RefuseFunctionTableNotSynced(w)
+		return false
+	}
+	return true
+}
+
+// workerIdentity describes an authorized worker to the hub. ok is false if its address has just lost its permissions.
+func (routes Routes) workerIdentity(info *httpapi.RequestInfo) (identity worker.Identity, ok bool) {
+	caller := info.Caller // a copy, because the connection outlives the request
+	if namespace, isReplica := caller.WorkerNamespace(); isReplica {
+		return worker.Identity{Namespace: namespace}, true
+	}
+	identity.QuotaCaller = info.QuotaKey()
+	switch {
+	case caller.May(access.ChooseWorkerName):
+	case caller.KeyHolder != "":
+		keysVersion := info.CallerKeysVersion
+		identity.KeyOwner = caller.KeyHolder
+		identity.AllowExternal = routes.api.OpenWorkers
+		identity.PermissionsChanged = func() bool { return routes.api.CallerKeys.Version() != keysVersion }
+	case routes.api.OpenWorkers:
+		identity.AllowExternal = true
+		// A trusted replica may connect before the function table has its address, and is then taken for
+		// external. Once its address is known, this identity is outdated, so that the worker is authenticated
+		// again.
+		identity.PermissionsChanged = func() bool {
+			_, isReplica := caller.WorkerNamespace()
+			return isReplica
+		}
+	default:
+		return identity, false
+	}
+	return identity, true
+}
