@@ -5,10 +5,10 @@
 #   --providers.kubernetesgateway=true
 #   --entrypoints.web.http.sanitizepath=false
 #   --entrypoints.web.transport.respondingtimeouts.readtimeout=0
-# Make the edge trust Traefik's exact addresses: EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32
-# Pod addresses change, so give Traefik fixed ones: run it with hostNetwork on dedicated nodes, with a taint that keeps
-# functions away, and list those nodes. Until the edge trusts Traefik, it treats all requests as coming from one
-# external caller. Never list the pod network: any function could then impersonate any caller.
+# Give the controller's pods a headless Service, as that page shows, and make the edge trust its name:
+#   EDGE_TRUSTED_PROXIES=traefik-pods.traefik.svc.cluster.local.
+# Until the edge trusts the controller, it treats all requests as coming from one external caller. Never list the pod
+# network: any function could then impersonate any caller.
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata:

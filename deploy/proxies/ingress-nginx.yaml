@@ -1,12 +1,10 @@
 # SlimFaas behind ingress-nginx, for clusters that still run it. It is retired and no longer gets fixes, so use
 # gateway.yaml for new clusters. docs/operations/reverse-proxy.md explains each line.
 # Apply it in the namespace of SlimFaas: kubectl -n slimfaas-demo apply -f ingress-nginx.yaml
-# Make the edge trust the controller's exact addresses:
-# EDGE_TRUSTED_PROXIES=192.0.2.10/32,192.0.2.11/32
-#   kubectl -n ingress-nginx get pods -l app.kubernetes.io/component=controller -o jsonpath='{.items[*].status.podIP}'
-# Pod addresses change, so give the controller fixed ones: run it with hostNetwork on dedicated nodes, with a taint that
-# keeps functions away, and list those nodes. Until the edge trusts the controller, it treats all requests as coming
-# from one external caller. Never list the pod network: any function could then impersonate any caller.
+# Give the controller's pods a headless Service, as that page shows, and make the edge trust its name:
+#   EDGE_TRUSTED_PROXIES=controller-pods.ingress-nginx.svc.cluster.local.
+# Until the edge trusts the controller, it treats all requests as coming from one external caller. Never list the pod
+# network: any function could then impersonate any caller.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/app"
+	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
@@ -65,8 +66,10 @@ func (c *config) appOptions() (app.Options, error) {
 	if c.Access.StrictOrigins {
 		ownHosts = nil // with strict origins, each function's annotations list the host names instead
 	}
+	proxyNetworks, proxyNames := trustedproxy.Split(c.Access.TrustedProxies)
+	options.ProxyNames = proxyNames
 	options.AccessRules = access.Rules{
-		TrustedProxies: c.Access.TrustedProxies, InternalNetworks: c.Access.InternalCIDRs,
+		TrustedProxies: proxyNetworks, InternalNetworks: c.Access.InternalCIDRs,
 		OperatorNetworks: operatorNetworks, OperatorsOnPublic: c.Listen.OperatorRoutesOnPublic, EdgeHostNames: ownHosts,
 	}
 	return options, nil

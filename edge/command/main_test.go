@@ -87,8 +87,8 @@ func TestInvalidConfigurationIsReported(t *testing.T) {
 	}{
 		"required settings missing": {nil, []string{"EDGE_QUEUE_API", "EDGE_BUS_URLS"}},
 		"invalid trusted proxy and zero limit": {[]string{
-			"SlimFaas__TrustedProxies__0=a-proxy", "EDGE_PARKED_TOTAL=0",
-		}, []string{`SlimFaas__TrustedProxies=\"a-proxy\"`, "EDGE_PARKED_TOTAL"}},
+			"SlimFaas__TrustedProxies__0=10.0.0.256", "EDGE_PARKED_TOTAL=0",
+		}, []string{`SlimFaas__TrustedProxies=\"10.0.0.256\"`, "EDGE_PARKED_TOTAL"}},
 		"host name with a path": {[]string{
 			"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1",
 			"EDGE_OWN_HOSTS=https://edge.example.com/faas",

@@ -21,6 +21,8 @@ import (
 type Rules struct {
 	// TrustedProxies are the proxies whose X-Forwarded-For header is trusted.
 	TrustedProxies []netip.Prefix
+	// NamedProxies are further trusted proxies. It is nil if no DNS name is configured.
+	NamedProxies NamedProxies
 	// InternalNetworks are the networks whose callers are internal.
 	InternalNetworks []netip.Prefix
 	// OperatorNetworks are the networks whose callers are operators on the internal listener.
@@ -39,6 +41,8 @@ type Request struct {
 	PeerAddr netip.Addr
 	// ForwardedFor holds the values of X-Forwarded-For, in order.
 	ForwardedFor []string
+	// HasForwardingHeaders is true if the request has any header that proxies add. Only NamedProxies needs it.
+	HasForwardingHeaders bool
 	// Host is the Host header.
 	Host string
 	// FetchSite and Origin are the Sec-Fetch-Site and Origin headers, with which browsers identify the page
@@ -57,6 +61,9 @@ type Caller struct {
 	Addr netip.Addr
 	// ViaTrustedProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
 	ViaTrustedProxy bool
+	// mayBeProxy is true if Addr forwards the request, and could be a named proxy that DNS does not show yet, or no
+	// longer. Its visitors must not get the permissions of its address.
+	mayBeProxy bool
 	// fromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
 	// permissions from its address, even if a function's replica has the same address.
 	fromWebPage bool
@@ -80,13 +87,19 @@ type Caller struct {
 // laptop, where replicas share the loopback address with the browser.
 func (r Rules) Identify(request Request) Caller {
 	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
+	if r.NamedProxies != nil && !caller.ViaTrustedProxy {
+		caller.mayBeProxy = request.HasForwardingHeaders
+	}
 	caller.onInternalListener = request.OnInternalListener
 	isLoopback := caller.Addr.IsLoopback()
 	hostIsTrusted := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
 	hasOperatorAddress := request.OnInternalListener && (isLoopback || anyPrefixContains(r.OperatorNetworks, caller.Addr))
 	caller.fromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
 		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
-	if caller.fromWebPage || !hostIsTrusted || !caller.Addr.IsValid() {
+	if caller.mayBeProxy && (isLoopback || r.hasProxyName(caller.Addr)) {
+		caller.fromWebPage = true // a replica has this address too, and must not lend its permissions
+	}
+	if caller.fromWebPage || caller.mayBeProxy || !hostIsTrusted || !caller.Addr.IsValid() {
 		return caller
 	}
 	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
@@ -102,7 +115,7 @@ func (r Rules) Identify(request Request) Caller {
 // IsSharedAddress reports whether many callers may share an address, because it is a trusted proxy or in an
 // internal network.
 func (r Rules) IsSharedAddress(addr netip.Addr) bool {
-	return anyPrefixContains(r.TrustedProxies, addr) || anyPrefixContains(r.InternalNetworks, addr)
+	return r.TrustsProxy(addr) || anyPrefixContains(r.InternalNetworks, addr)
 }
 
 // IsBrowserWithoutOrigin reports whether a request comes from a browser and has neither Sec-Fetch-Site nor
@@ -174,16 +187,11 @@ func (r Rules) IsEdgeHost(host string) bool {
 	return function.IsReservedHost(name) || slices.Contains(r.EdgeHostNames, name)
 }
 
-// TrustsProxy reports whether a is the address of a trusted proxy.
-func (r Rules) TrustsProxy(a netip.Addr) bool {
-	return anyPrefixContains(r.TrustedProxies, normalizeAddr(a))
-}
-
 // resolveForwardedFor finds the client address by walking X-Forwarded-For from right to left, for as long as
 // the current address is a trusted proxy. values are the header's values, in order.
 func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 	caller := Caller{Addr: normalizeAddr(peer)}
-	caller.ViaTrustedProxy = anyPrefixContains(r.TrustedProxies, caller.Addr)
+	caller.ViaTrustedProxy = r.TrustsProxy(caller.Addr)
 	if !caller.ViaTrustedProxy {
 		return caller
 	}
@@ -201,7 +209,8 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 				continue
 			}
 			caller.Addr = parseForwardedAddr(entry)
-			if !anyPrefixContains(r.TrustedProxies, caller.Addr) {
+			if !r.TrustsProxy(caller.Addr) {
+				caller.mayBeProxy = r.NamedProxies != nil && (hasMoreEntries || i > 0)
 				return caller
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -18,6 +19,7 @@ type row struct {
 	requests  string
 	entrances []entrance // the default is the public and the internal listener
 	headers   []string
+	proxies   access.NamedProxies
 	shows     string // if set, a permitted request counts as "yes" only if its response contains this text
 }
 
@@ -40,6 +42,10 @@ var rows = []row{
 	{title: "Call a function that requires a key", requests: "/function/keyed/x"},
 	{title: "Call a function that requires another key", requests: "/function/partner/x"},
 	{title: "Call a function with a mistyped DefaultVisibility", requests: "/function/typo/x"},
+	{title: "Call a private function with a forwarding header while a proxy is trusted by name",
+		requests: "GET /function/vault/x", headers: []string{"X-Forwarded-Proto: https"}, proxies: resolvedTo{}},
+	{title: "... or an operator route",
+		requests: "GET /cluster", headers: []string{"X-Forwarded-Proto: https"}, proxies: resolvedTo{}},
 	{title: "Call an unknown function or route", requests: calls("nothing/x") + ", GET /nothing"},
 	{title: "Delay a call for a day", requests: "POST /async-function/shop/x", headers: []string{"SlimFaas-Delay: 24h"}},
 
@@ -198,6 +204,7 @@ func (r row) writeDecisions(table *strings.Builder, edges []*edge) {
 	for _, via := range entrances {
 		lines := map[string][]string{}
 		for _, e := range edges {
+			e.API.AccessRules.NamedProxies = r.proxies
 			for _, c := range callers {
 				lines[e.settings] = append(lines[e.settings], r.decision(e, via, c))
 			}

@@ -50,7 +50,7 @@ func NewPrincipal(caller Caller, keys Keys, settings Settings, directory Directo
 // whom it connects.
 func (r Rules) TCPPrincipal(peer netip.Addr, directory Directory) Principal {
 	caller := r.Identify(Request{PeerAddr: peer})
-	if caller.ViaTrustedProxy {
+	if caller.ViaTrustedProxy || r.hasProxyName(caller.Addr) {
 		return Principal{Caller: Caller{Addr: caller.Addr, ViaTrustedProxy: true}}
 	}
 	return Principal{Caller: caller, directory: directory}

@@ -41,6 +41,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
+	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/heap"
@@ -70,6 +71,7 @@ type Options struct {
 	Workers     WorkerSettings
 	Drain       Drain
 	AccessRules access.Rules // classifies callers as external, internal or operator
+	ProxyNames  []string     // DNS names of further trusted proxies
 }
 
 // App is one edge. Call New, Listen, Run and Close once each, in this order.
@@ -92,6 +94,7 @@ type App struct {
 	operatorKeys   *apikey.Keys               // nil if operators' API keys are not configured
 	tracer         *tracing.Tracer            // nil if tracing is off
 	loadShedder    *shed.Shedder              // nil if load shedding is off
+	proxyResolver  *trustedproxy.Resolver
 	proxyWarner    proxyOverlapWarner
 	wakeMetrics    *metrics.WakeHistogram
 	waker          *wake.Waker
@@ -142,6 +145,10 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		shutdown:       make(chan struct{}),
 	}
 	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
+	a.proxyResolver = trustedproxy.NewResolver(options.ProxyNames, trustedproxy.SystemLookup, a.log)
+	if len(options.ProxyNames) > 0 {
+		a.options.AccessRules.NamedProxies = a.proxyResolver
+	}
 	var err error
 	a.tlsFiles, err = tlsconf.Open(options.Links.SecretsDir, a.log, "edge")
 	if err != nil {
@@ -317,6 +324,7 @@ func (a *App) wakeAndWait(ctx context.Context, f *replica.Function, timeout time
 // it once for each change, in order.
 func (a *App) applyRecord(e *table.Entry) {
 	previousEpoch := a.functions.Epoch()
+	a.proxyResolver.ApplyRecord(e.Record)
 	a.functions.Apply(e.Record, e.Spec)
 	a.asyncDeliverer.OnFunctionChanged(e.Record.GetName())
 	a.functionPorts.OnFunctionChanged(e.Record.GetName())
@@ -389,6 +397,8 @@ func (a *App) Run(ctx context.Context) error {
 		}
 	}
 	backgroundTasks.Go(func() error { return a.adminServer.Run(backgroundCtx, time.Second) })
+	backgroundTasks.Go(func() error { a.proxyResolver.Run(backgroundCtx); return nil })
+	a.proxyResolver.AwaitFirstAnswers(ctx)
 	if a.workerServer.Addr() != nil {
 		goStopOnError(&servingTasks, func() error { return a.workerServer.Run(servingCtx, time.Second) })
 	}

@@ -23,7 +23,8 @@ func (a *App) processStatus() *wire.ProcessStatus {
 			(workerAddress == "" || serve.IsLoopbackAddr(workerAddress)),
 		HasApiKeys: a.callerKeys != nil, PublicData: a.dataIsPublic,
 		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
-		HasTrustedProxies: len(options.AccessRules.TrustedProxies) > 0, UntrustedProxy: a.api.UntrustedProxy(),
+		HasTrustedProxies: len(options.AccessRules.TrustedProxies)+len(options.ProxyNames) > 0,
+		ProxyNames:        a.proxyResolver.Status(), UntrustedProxy: a.api.UntrustedProxy(),
 	}
 	status.Wakers = a.functions.Wakers()
 	return status

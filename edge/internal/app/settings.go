@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/typed"
@@ -57,10 +58,10 @@ type QueueLinks struct {
 
 // Access holds the settings for authenticating and authorizing callers.
 type Access struct {
-	TrustedProxies   []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Comma-separated IP addresses and CIDR ranges of proxies whose X-Forwarded-* headers are trusted. If empty, no proxy is trusted."`
-	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS."`
-	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to loopback. The keyword gateway means the default gateway, which is how a container sees its host."`
-	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the internal listener's operator routes from any address."`
+	TrustedProxies   []trustedproxy.Entry `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Comma-separated IP addresses, CIDR ranges and DNS names of proxies whose X-Forwarded-* headers are trusted. A name, such as that of a Compose service or a headless Service, is resolved every second. If empty, no proxy is trusted."`
+	InternalCIDRs    []netip.Prefix       `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS."`
+	OperatorCIDRs    []string             `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to loopback. The keyword gateway means the default gateway, which is how a container sees its host."`
+	OperatorKeysFile string               `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the internal listener's operator routes from any address."`
 	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
 	OwnHosts         []string `env:"OWN_HOSTS" doc:"Comma-separated host names of this edge, in addition to IP addresses, single-label names, localhost and cluster-internal names. Callers on loopback or in EDGE_INTERNAL_CIDRS get their permissions only when they use one of these names. No function can claim them with SlimFaas/Host."`
 	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Comma-separated, case-insensitive User-Agent substrings that identify internal programs whose User-Agent starts with Mozilla/. Otherwise such programs are treated as browsers, which are never internal callers."`

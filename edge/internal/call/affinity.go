@@ -56,7 +56,7 @@ type affinity struct {
 // a token from the header value, because the token is not meant for the application.
 func parseAffinity(r *http.Request, info *httpapi.RequestInfo) *affinity {
 	spec := info.Function.Spec()
-	boundReplica := proxy.BoundReplica(r, info.Function, info.Caller.ViaTrustedProxy)
+	boundReplica := proxy.BoundReplica(r, info.Function, info.Caller.ViaProxy())
 	if spec.SessionAffinity == "" && boundReplica == "" {
 		return nil
 	}
@@ -144,7 +144,7 @@ func usableReplicaByKey(f *replica.Function, key string) *replica.Replica {
 // tryLeaseWithoutWake leases a replica for a non-waking request. It prefers the one on which the caller has a login.
 func tryLeaseWithoutWake(r *http.Request, info *httpapi.RequestInfo) (*replica.Lease, bool) {
 	f := info.Function
-	if bound := usableReplicaByKey(f, proxy.BoundReplica(r, f, info.Caller.ViaTrustedProxy)); bound != nil {
+	if bound := usableReplicaByKey(f, proxy.BoundReplica(r, f, info.Caller.ViaProxy())); bound != nil {
 		if lease, ok := f.TryLeaseNamedReplica(bound.Name, load.NonWaking); ok {
 			return lease, true
 		}

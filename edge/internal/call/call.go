@@ -53,7 +53,7 @@ func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Re
 		}
 		defer h.UpgradeSlots.Release(info.QuotaKey(), 1)
 	}
-	defer proxy.AwaitHandshakeTurn(r, info.Function, info.Caller.ViaTrustedProxy)()
+	defer proxy.AwaitHandshakeTurn(r, info.Function, info.Caller.ViaProxy())()
 	timeout := callTimeout(info.Function.Spec())
 	if !shouldWake(r, info) {
 		h.serveWithoutWake(w, r, info, timeout)
@@ -349,6 +349,7 @@ func newProxyCall(
 		HeaderTimeout:        timeout,
 		LiftBodyLimit:        info.LiftBodyLimit,
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
+		ViaProxy:             info.Caller.ViaProxy(),
 		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
 		OnResponse:           sessionAffinity.responseHook(r, info),
 		IsInternalCaller:     info.Caller.May(access.SeeFailures),

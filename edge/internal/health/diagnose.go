@@ -23,6 +23,7 @@ const (
 	OpenWorkers         Kind = "open-workers"
 	NoAPIKeys           Kind = "no-api-keys"
 	NoTrustedProxy      Kind = "no-trusted-proxy"
+	UnresolvedProxy     Kind = "unresolved-proxy"
 	KeepsWaking         Kind = "wake-loop"
 )
 
@@ -113,6 +114,9 @@ func Diagnose(in *Installation, now time.Time) []Check {
 		})
 		result.Issues = append(found, result.Issues...)
 		results = append(results, result)
+	}
+	if check, ok := checkProxyNames(in); ok {
+		results = append(results, check)
 	}
 	if check, ok := checkTCPPorts(in); ok {
 		results = append(results, check)

@@ -97,6 +97,12 @@ func TestDiagnose(t *testing.T) {
 		"on loopback behind a proxy": {withAccess(&wire.AccessSettings{
 			LoopbackOnly: true, HasTrustedProxies: true, UntrustedProxy: "10.0.0.9",
 		}), "no-api-keys", "", ""},
+		"proxy by name": {withAccess(&wire.AccessSettings{HasApiKeys: true, ProxyNames: []*wire.ProxyName{
+			{Name: "traefik", Addresses: []string{"10.0.0.1", "10.0.0.2"}},
+		}}), "", "", "traefik is 10.0.0.1, 10.0.0.2"},
+		"names without a proxy": {withAccess(&wire.AccessSettings{HasApiKeys: true, ProxyNames: []*wire.ProxyName{
+			{Name: "treafik", Error: "no such host"}, {Name: "shop", ReplicaAddresses: []string{"10.0.0.3"}},
+		}}), "unresolved-proxy unresolved-proxy", "", "treafik is not trusted"},
 		"public data with keys": {withAccess(&wire.AccessSettings{PublicData: true, HasApiKeys: true}), "", "", ""},
 	} {
 		in := healthyInstallation()

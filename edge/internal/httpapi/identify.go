@@ -30,14 +30,16 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		request.UserAgent = ""
 	}
 	inputs := identityInputs{request.Host, request.FetchSite, request.Origin, request.UserAgent}
-	isCacheable := len(forwardedFor) == 0
 	rules := a.AccessRules
+	request.HasForwardingHeaders = rules.NamedProxies != nil && findForwardingHeader(r) != ""
+	isCacheable := len(forwardedFor) == 0 && !request.HasForwardingHeaders
 	if info.strictOriginsExemption.host != "" { // annotations allow this host name for this route only, so do not cache
 		rules.EdgeHostNames, isCacheable = []string{info.strictOriginsExemption.host}, false
 	}
 	connCache := serve.ConnCache(r)
 	if isCacheable && connCache != nil {
-		if cached, ok := connCache.Load().(*callerIdentity); ok && cached.inputs == inputs {
+		cached, ok := connCache.Load().(*callerIdentity)
+		if ok && cached.inputs == inputs && rules.IsCurrent(&cached.caller) {
 			return cached
 		}
 	}

@@ -24,12 +24,20 @@ func (u *untrustedProxyWarner) warnIfForwardedByUntrusted(r *http.Request, calle
 	if u.firstSender.Load() != nil || caller.ViaTrustedProxy || u.log == nil {
 		return
 	}
+	if name := findForwardingHeader(r); name != "" && u.firstSender.CompareAndSwap(nil, new(caller.Addr.String())) {
+		u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
+			"add its address or name to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
+	}
+}
+
+// findForwardingHeader returns the name of one of the request's forwarding headers, or "".
+func findForwardingHeader(r *http.Request) string {
 	for name := range r.Header {
-		if header.IsForwardingHeader(name) && u.firstSender.CompareAndSwap(nil, new(caller.Addr.String())) {
-			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
-				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
+		if header.IsForwardingHeader(name) {
+			return name
 		}
 	}
+	return ""
 }
 
 // UntrustedProxy returns the first address whose forwarding headers were ignored, or "" if there is none.

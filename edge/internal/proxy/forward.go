@@ -90,6 +90,8 @@ type Call struct {
 	IsInternalCaller bool
 	// KeepForwardedHeaders keeps the X-Forwarded-* headers of the peer, a trusted proxy.
 	KeepForwardedHeaders bool
+	// ViaProxy is set if several users may share the peer's connection, which therefore keeps no login.
+	ViaProxy bool
 	// ResponseTruncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
 	ResponseTruncated *bool
 }

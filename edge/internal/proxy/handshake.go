@@ -36,7 +36,7 @@ func ntlmStepOf(r *http.Request) header.NTLMStep {
 
 // AwaitHandshakeTurn blocks while r would disturb an NTLM handshake of another stream on its connection. Call it before
 // leasing a replica, which that handshake may need, and call done when r has been served.
-func AwaitHandshakeTurn(r *http.Request, fn *replica.Function, viaTrustedProxy bool) (done func()) {
+func AwaitHandshakeTurn(r *http.Request, fn *replica.Function, viaProxy bool) (done func()) {
 	step := ntlmStepOf(r)
 	if step == header.NoNTLM {
 		return func() {}
@@ -45,7 +45,7 @@ func AwaitHandshakeTurn(r *http.Request, fn *replica.Function, viaTrustedProxy b
 	if conns == nil {
 		return func() {}
 	}
-	key := loginKeyOf(r, fn, viaTrustedProxy)
+	key := loginKeyOf(r, fn, viaProxy)
 	key.isChallenged = true
 	if step == header.NTLMNegotiate {
 		return conns.beginHandshake(r.Context(), key)

@@ -31,7 +31,7 @@ const (
 // loginKey identifies a login among those on one connection of a caller.
 type loginKey struct {
 	function string
-	client   string // X-Forwarded-For of a trusted proxy, whose connection serves many clients; otherwise empty
+	client   string // X-Forwarded-For of a proxy, whose connection serves many clients; otherwise empty
 	// isChallenged reserves a connection for the reply to its challenge, so that other HTTP/2 streams do not take it.
 	isChallenged bool
 }
@@ -122,19 +122,19 @@ func ensureBoundConns(r *http.Request) *boundConns {
 }
 
 // loginKeyOf returns the key of the connection that r should use.
-func loginKeyOf(r *http.Request, fn *replica.Function, viaTrustedProxy bool) loginKey {
+func loginKeyOf(r *http.Request, fn *replica.Function, viaProxy bool) loginKey {
 	key := loginKey{function: fn.Name(), isChallenged: ntlmStepOf(r) == header.NTLMAuthenticate}
-	if viaTrustedProxy {
+	if viaProxy {
 		key.client = strings.Join(r.Header["X-Forwarded-For"], ",")
 	}
 	return key
 }
 
-// boundConnsFor returns the connections that r may use, or nil. The next request of a trusted proxy may come from
+// boundConnsFor returns the connections that r may use, or nil. The next request of a proxy may come from
 // anybody, so it gets a bound connection only to continue a handshake.
-func boundConnsFor(r *http.Request, viaTrustedProxy bool) *boundConns {
+func boundConnsFor(r *http.Request, viaProxy bool) *boundConns {
 	conns, _ := serve.ConnResource(r, nil).(*boundConns)
-	if conns != nil && viaTrustedProxy && !header.HasConnectionLogin(r.Header) {
+	if conns != nil && viaProxy && !header.HasConnectionLogin(r.Header) {
 		return nil
 	}
 	return conns
@@ -142,9 +142,9 @@ func boundConnsFor(r *http.Request, viaTrustedProxy bool) *boundConns {
 
 // BoundReplica returns the incarnation key of the replica of fn on which the connection of r has an NTLM or Negotiate
 // login, or "" if there is none. The request should go to that replica.
-func BoundReplica(r *http.Request, fn *replica.Function, viaTrustedProxy bool) string {
-	if conns := boundConnsFor(r, viaTrustedProxy); conns != nil {
-		return conns.replicaOf(loginKeyOf(r, fn, viaTrustedProxy))
+func BoundReplica(r *http.Request, fn *replica.Function, viaProxy bool) string {
+	if conns := boundConnsFor(r, viaProxy); conns != nil {
+		return conns.replicaOf(loginKeyOf(r, fn, viaProxy))
 	}
 	return ""
 }
@@ -159,11 +159,11 @@ func (f *Forwarder) connectOrTakeBound(ctx context.Context, x *exchange) (upstre
 
 // takeBoundConn returns the caller's own connection to the call's replica, or nil if it has none that is still open.
 func (x *exchange) takeBoundConn() *upstream.Conn {
-	conns := boundConnsFor(x.inbound, x.KeepForwardedHeaders)
+	conns := boundConnsFor(x.inbound, x.ViaProxy)
 	if conns == nil || x.lease.UsePort(x.Port) != nil {
 		return nil
 	}
-	key := loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders)
+	key := loginKeyOf(x.inbound, x.lease.Function, x.ViaProxy)
 	conn := conns.take(key, x.lease)
 	conns.endHandshake(key)
 	if ntlmStepOf(x.inbound) == header.NTLMNegotiate {
@@ -181,13 +181,13 @@ func (x *exchange) takeBoundConn() *upstream.Conn {
 }
 
 // releaseConn ends an exchange whose response has been fully read. It binds a connection with a login to the caller's
-// connection, behind a trusted proxy only while the handshake lasts.
+// connection, behind a proxy only while the handshake lasts.
 func (x *exchange) releaseConn(exchange upstream.Exchange, resp *http.Response) {
 	conn, ok := exchange.(*upstream.Conn)
-	mayBind := !x.KeepForwardedHeaders || resp.StatusCode == http.StatusUnauthorized
+	mayBind := !x.ViaProxy || resp.StatusCode == http.StatusUnauthorized
 	if ok && conn.HasLogin() && mayBind && conn.IsReusable(resp) {
 		if conns := ensureBoundConns(x.inbound); conns != nil {
-			key := loginKeyOf(x.inbound, x.lease.Function, x.KeepForwardedHeaders)
+			key := loginKeyOf(x.inbound, x.lease.Function, x.ViaProxy)
 			key.isChallenged = resp.StatusCode == http.StatusUnauthorized && ntlmStepOf(x.inbound) == header.NTLMNegotiate
 			conns.put(boundConn{key: key, conn: conn, incarnationKey: x.lease.IncarnationKey(), address: x.lease.Address})
 			return

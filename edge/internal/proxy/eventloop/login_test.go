@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -153,6 +155,17 @@ func TestLoginBehindTrustedProxyEndsWithHandshake(t *testing.T) {
 		servers.waitForOpenLogins(t, 0)
 		proxy.expectUser("", "/", fromAlice, "Authorization: NTLM alice")
 	})
+}
+
+func TestLoginBehindProxyThatDNSDoesNotShowYetIsNotShared(t *testing.T) {
+	t.Parallel()
+	config := edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.AccessRules.NamedProxies = trustedproxy.NewResolver([]string{"proxy"}, nil, nil)
+	}}
+	proxy := startEdge(t, config, new(loginServers).start(t, 1)...).dial(t, externalCaller)
+	proxy.expectUser("", "/", "X-Forwarded-For: 192.0.2.1", "Authorization: NTLM hello")
+	proxy.expectUser("alice", "/", "X-Forwarded-For: 192.0.2.1", "Authorization: NTLM alice")
+	proxy.expectUser("", "/", "X-Forwarded-For: 192.0.2.2")
 }
 
 func TestLoginSurvivesChallengeBeforeUpload(t *testing.T) {
