@@ -169,7 +169,7 @@ var allowances = []allowance{
 		protection: "standing connection", outcomes: `101 cut|200 ended early`,
 	},
 	{
-		difference: "An exchange is cut if it outlasts the drain of its replica (`SCALER_DRAIN_TIMEOUT`, `--timeout`) or of its edge (`EDGE_DRAIN`).",
+		difference: "An exchange is cut if it outlasts the drain of its replica (`SCALER_DRAIN_TIMEOUT`, `--timeout`, `--watch`) or of its edge (`EDGE_DRAIN`).",
 		reason:     "One caller could otherwise delay a stop without end.",
 		protection: "drain timeout", outcomes: `(101|200|Unavailable) cut|200 ended early`,
 	},

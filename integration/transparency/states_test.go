@@ -114,7 +114,7 @@ func (st *stack) wake(t *testing.T, s scenario) {
 		code, body, err := st.Do(0, http.MethodPost, "/wake-function/"+function+"?wait=10s", nil, nil)
 		return harness.CheckStatus(code, http.StatusNoContent, body, err)
 	})
-	if s.stop == forScaleIn {
+	if s.stop.leavesOneReplica() {
 		st.operate(t, http.MethodPut, "/scale/"+function, `{"Replicas": 2, "ForSeconds": 600}`)
 		harness.WaitForReadyReplicas(st.With(t), function, 2)
 		harness.Sleep(5 * time.Second) // during its slow start, the second replica would get few of the exchanges

@@ -6,29 +6,39 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // A stopReason is why a replica must stop while an exchange is open.
 type stopReason string
 
 const (
-	forSleep   stopReason = "sleep" // the exchange does not keep the function awake
-	forScaleIn stopReason = "scale-in"
-	forRestart stopReason = "restart"
-	forPause   stopReason = "pause"
-	forGroup   stopReason = "group" // another member of its exclusive group is called
+	forSleep       stopReason = "sleep" // the exchange does not keep the function awake
+	forScaleIn     stopReason = "scale-in"
+	forAutoscaling stopReason = "autoscaling"
+	forRestart     stopReason = "restart"
+	forPause       stopReason = "pause"
+	forGroup       stopReason = "group" // another member of its exclusive group is called
 
-	// These two have a scenario on each side of their timeout.
+	// These have a scenario on each side of their timeout.
 	forTimedPause   stopReason = "timed-pause"   // with pauseTimeout
+	forWatch        stopReason = "watch"         // slimfaas up --watch has seen a file change
 	forEdgeShutdown stopReason = "edge-shutdown" // it is the edge that stops
 )
+
+// leavesOneReplica reports whether one of two replicas stops.
+func (r stopReason) leavesOneReplica() bool { return r == forScaleIn || r == forAutoscaling }
 
 const (
 	// outlastingSleep is longer than SCALER_IDLE_DRAIN_TIMEOUT, which must not limit a request.
@@ -50,14 +60,14 @@ func stopScenarios() (all []scenario) {
 			s.stopFor(reason)
 			change(&s)
 			s.batchName = fmt.Sprint(reason, pace, s.hold)
-			if reason == forScaleIn { // some of these go to the replica that stops
+			if reason.leavesOneReplica() { // some of these go to the replica that stops
 				s.member = s.request
 				s.crowdSize = 5
 				s.spacing = time.Millisecond
 			}
 			all = append(all, s)
 		}
-		for _, reason := range []stopReason{forSleep, forScaleIn, forRestart, forPause, forGroup} {
+		for _, reason := range []stopReason{forSleep, forScaleIn, forAutoscaling, forRestart, forPause, forGroup} {
 			if !exchanges[name].isStanding() {
 				add(reason, "silent", func(s *scenario) { s.hold = outlastingSleep })
 				continue
@@ -67,6 +77,13 @@ func stopScenarios() (all []scenario) {
 		}
 		add(forTimedPause, "below", func(s *scenario) { s.hold = pauseTimeout / 4 })
 		add(forTimedPause, "above", func(s *scenario) { s.expectCut("drain timeout", 2*pauseTimeout) })
+		if exchanges[name].isStanding() {
+			add(forWatch, "silent", silentStream)
+			add(forWatch, "flowing", flowingStream)
+		} else {
+			add(forWatch, "below", func(s *scenario) { s.hold = wire.WatchDrainTimeout / 10 })
+			add(forWatch, "above", func(s *scenario) { s.expectCut("drain timeout", pauseTimeout) })
+		}
 	}
 	upgrade := scenario{name: "stop,edge,upgrade", request: exchanges["upgrade"], setting: ordinary, protection: "edge stop"}
 	edgeStops(&upgrade, int(edgeDrain/2))
@@ -79,6 +96,9 @@ func (s *scenario) stopFor(reason stopReason) {
 	case forSleep:
 		s.annotations = []string{`SlimFaas/NoWakePaths: "/exchange,WS:/exchange"`}
 		s.before = func(c *client) { c.do(request{target: "/awake"}) }
+	case forAutoscaling:
+		s.annotations = []string{`SlimFaas/Scale: '{"ReplicaMax": 2, "Target": {"Concurrency": 1000}, ` +
+			`"Behavior": {"ScaleDown": {"StabilizationWindowSeconds": 0}}}'`}
 	case forGroup:
 		s.annotations = []string{`SlimFaas/ExclusiveMinStay: "1s"`, `SlimFaas/ExclusiveMaxWait: "1s"`}
 	}
@@ -96,7 +116,7 @@ func silentStream(s *scenario) {
 	s.Down.Count = 1
 	s.hold = explicitTimeout
 	switch s.stop {
-	case forScaleIn:
+	case forScaleIn, forAutoscaling:
 	case forSleep:
 		s.expectCut("standing connection", 2*outlastingSleep)
 	default:
@@ -104,12 +124,12 @@ func silentStream(s *scenario) {
 	}
 }
 
-// flowingStream is a standing connection that carries a message each second. Only sleep closes it.
+// flowingStream is a standing connection that carries a message each second. Only sleep and --watch close it.
 func flowingStream(s *scenario) {
 	s.Down.Count = 200
 	s.Down.Beat = time.Second
 	s.hold = explicitTimeout
-	if s.stop == forSleep {
+	if s.stop == forSleep || s.stop == forWatch {
 		s.expectCut("standing connection", 2*outlastingSleep)
 	}
 }
@@ -179,7 +199,7 @@ func (b *batch) noteArrival(t *testing.T) {
 	}
 	b.beginStop(t, s, s.stop)
 	b.watchdog.noteProgress()
-	if s.stop != forEdgeShutdown {
+	if s.stop != forEdgeShutdown && s.stop != forWatch { // the scaler runs neither drain
 		if err := b.awaitDrain(t.Context(), s); err != nil {
 			t.Errorf("%s: the replica has not begun to drain: %v", s.fullName(), err)
 		}
@@ -190,6 +210,10 @@ func (st *stack) beginStop(t *testing.T, s scenario, reason stopReason) {
 	switch reason {
 	case forScaleIn:
 		st.operate(t, http.MethodPut, "/scale/"+s.function(), `{"Replicas": 1, "ForSeconds": 600}`)
+	case forAutoscaling: // it takes over when the operator's count expires
+		st.operate(t, http.MethodPut, "/scale/"+s.function(), `{"Replicas": 2, "ForSeconds": 1}`)
+	case forWatch:
+		st.restartAsWatch(t, s.function())
 	case forRestart:
 		st.operate(t, http.MethodPost, "/restart/"+s.function(), "")
 	case forPause:
@@ -200,6 +224,20 @@ func (st *stack) beginStop(t *testing.T, s scenario, reason stopReason) {
 		st.operate(t, http.MethodPost, "/wake-function/"+s.rival(), "")
 	case forEdgeShutdown:
 		st.With(t).Signal(fmt.Sprint("edge-", st.edgeIndex(s)), syscall.SIGTERM)
+	}
+}
+
+// restartAsWatch sends the request that slimfaas up --watch sends for a changed file.
+func (st *stack) restartAsWatch(t *testing.T, function string) {
+	token, err := secret.Read(filepath.Join(st.State, "secrets"), keys.AgentTokenFile)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	request := wire.LocalRestart{Function: function}
+	_, result, err := localapi.NewClient(st.State, token).PostScaleRequest(t.Context(), wire.LocalPathRestart, request)
+	if err != nil || result.Error != "" {
+		t.Errorf("restarting %s: %v %s", function, err, result.Error)
 	}
 }
 
@@ -220,7 +258,7 @@ func (b *batch) awaitDrain(ctx context.Context, s scenario) error {
 		}
 		_ = json.Unmarshal(body, &explanation)
 		// If an edge learns of the second replica late, that one gets no exchange, and stops at once.
-		hasStoppedIdle := s.stop == forScaleIn && explanation.Replicas.Ready == 1
+		hasStoppedIdle := s.stop.leavesOneReplica() && explanation.Replicas.Ready == 1
 		if explanation.Replicas.Draining == 0 && !hasStoppedIdle {
 			return fmt.Errorf("%.1000s", body)
 		}
