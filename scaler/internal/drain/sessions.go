@@ -43,7 +43,10 @@ func (d *Drain) mayKeepSessions(victim Victim, in Input) bool {
 	if d.isOverdue(victim, limit, in) {
 		return false
 	}
-	return d.PublishedVersion == (Version{}) || slices.ContainsFunc(in.LiveEdges, func(edge string) bool {
+	if d.PublishedVersion == (Version{}) || in.awaitsCallbacks(victim) {
+		return true
+	}
+	return slices.ContainsFunc(in.LiveEdges, func(edge string) bool {
 		report := in.EdgeReport(edge, victim)
 		return !d.isAcknowledged(report) || report.OpenCalls > report.Admitted
 	})

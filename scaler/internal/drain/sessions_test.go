@@ -75,3 +75,11 @@ func TestSessionsEndAtOnceIfForcedOrNoReplicaRemains(t *testing.T) {
 	sessionScript(t, drain.Override, drain.Timeouts{}).setTarget(0).step(drain.Publish, "", victim(0), victim(1)).
 		expectSessions(victim(0), false).expectSessions(victim(1), false)
 }
+
+func TestSessionsStayWhileACallbackIsDue(t *testing.T) {
+	t.Parallel()
+	v := victim(1)
+	s := sessionScript(t, drain.RollingRestart, drain.Timeouts{Manual: time.Minute})
+	s.in.Replicas[1].AwaitsCallbacks = true
+	s.edgesReport(v, 0, 0).step(drain.Wait, "the callbacks", v).expectSessions(v, true)
+}
