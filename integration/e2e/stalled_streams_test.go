@@ -2,7 +2,10 @@ package e2e
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"debug/buildinfo"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
@@ -34,10 +37,11 @@ const (
 // stallFixture is an edge with the default budget, a gRPC function "app", and a function "never" that never starts.
 type stallFixture struct {
 	*cluster.Cluster
-	t *testing.T
+	t         *testing.T
+	tlsConfig *tls.Config // of the callers; nil without TLS
 }
 
-func startStallFixture(t *testing.T) stallFixture {
+func startStallFixture(t *testing.T, env ...string) stallFixture {
 	app := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
 		controller := http.NewResponseController(w)
@@ -61,12 +65,26 @@ func startStallFixture(t *testing.T) stallFixture {
 	return stallFixture{t: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1,
 		// Raised so that uploads meet the budget for stalled streams first.
-		Env: []string{"EDGE_PARKED_PER_FUNCTION=10000"},
+		Env: append(env, "EDGE_PARKED_PER_FUNCTION=10000"),
 		Functions: harness.NewRecords(t).FunctionsYAML(
 			harness.Function{Name: "app", DebugURL: app.URL},
 			harness.Function{Name: "never", Env: map[string]string{"START_DELAY_MS": "3600000"}},
 		),
 	})}
+}
+
+func startTLSStallFixture(t *testing.T) stallFixture {
+	certSource := httptest.NewTLSServer(nil)
+	defer certSource.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(certSource.TLS.Certificates[0].PrivateKey)
+	harness.Must(t, err)
+	file := filepath.Join(t.TempDir(), "tls.pem")
+	harness.Must(t, os.WriteFile(file, slices.Concat(
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certSource.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})), 0o600))
+	f := startStallFixture(t, "EDGE_TLS_CERT_FILE="+file, "EDGE_TLS_KEY_FILE="+file)
+	f.tlsConfig = certSource.Client().Transport.(*http.Transport).TLSClientConfig
+	return f
 }
 
 type endlessBody struct{}
@@ -80,7 +98,13 @@ func (f stallFixture) connect(source string) *http.ClientConn {
 		Protocols:   &http.Protocols{}, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
 	}
 	transport.Protocols.SetUnencryptedHTTP2(true)
-	conn, err := transport.NewClientConn(f.t.Context(), "http", strings.TrimPrefix(f.URL(0), "http://"))
+	scheme := "http"
+	if f.tlsConfig != nil {
+		scheme = "https"
+		transport.TLSClientConfig = f.tlsConfig.Clone()
+		transport.Protocols.SetHTTP2(true)
+	}
+	conn, err := transport.NewClientConn(f.t.Context(), scheme, strings.TrimPrefix(f.URL(0), "http://"))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -113,10 +137,13 @@ func (f stallFixture) echo(conn *http.ClientConn) {
 
 // counts returns the number of streams that are stalled, and that have been evicted.
 func (f stallFixture) counts() (stalled, evicted int) {
-	_, text, err := f.Get(0, "/metrics")
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	url := fmt.Sprintf("http://127.0.0.1:%d/metrics", f.Ports()["edge-0"]["admin"])
+	r, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, url, nil)
+	resp, err := http.DefaultClient.Do(r)
+	harness.Must(f.t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	harness.Must(f.t, err)
 	return f.numberAfter("slimfaas_edge_stalled_bytes", text) / stalledStreamCost,
 		f.numberAfter("slimfaas_edge_stalled_streams_evicted_total", text)
 }
@@ -177,18 +204,18 @@ func TestOneCallerHolds250StalledUploads(t *testing.T) {
 
 func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
-		testStalledStreams(t, 200, 4)
+		testStalledStreams(t, startStallFixture(t), 200, 4)
 		return
 	}
-	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, 2000, 40) })
-	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, 2000, 400) })
-	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, 2000, 4000) })
+	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 40) })
+	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 400) })
+	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 4000) })
+	t.Run("4000 TLS connections", func(t *testing.T) { testStalledStreams(t, startTLSStallFixture(t), 2000, 4000) })
 }
 
 // testStalledStreams offers gRPC responses that nobody reads, and as many uploads to a function that never starts.
-func testStalledStreams(t *testing.T, streamsPerKind, connCount int) {
+func testStalledStreams(t *testing.T, f stallFixture, streamsPerKind, connCount int) {
 	const maxMiB = 400
-	f := startStallFixture(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var streams sync.WaitGroup
 	defer streams.Wait()
