@@ -55,6 +55,9 @@ func acceptSocket(listenerFD int) (fd int, peer *net.TCPAddr, err error) {
 	}
 }
 
+// closeSocketRaw is closeSocket without notifying the Go scheduler. Only SO_LINGER could make it block.
+func closeSocketRaw(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
+
 // parseSockaddr converts an IPv4 or IPv6 socket address into the form that package net prints.
 func parseSockaddr(raw *unix.RawSockaddrInet6) netip.AddrPort {
 	portBytes := (*[2]byte)(unsafe.Pointer(&raw.Port)) //nolint:gosec // the port is in network byte order

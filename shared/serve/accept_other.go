@@ -14,3 +14,5 @@ const canDetachListener = false
 func setInheritedOptions(_, _ string, _ syscall.RawConn) error { return errors.ErrUnsupported }
 
 func acceptSocket(int) (int, *net.TCPAddr, error) { return -1, nil, errors.ErrUnsupported }
+
+func closeSocketRaw(fd int) { closeSocket(fd) }

@@ -131,7 +131,7 @@ func (d *Parked) End(method string) {
 func (d *Parked) Close() { d.closeWith(d.conn.lingerer.closeDetached) }
 
 // CloseWithoutLinger is Close for a connection whose entire output was one packet. It saves a system call.
-func (d *Parked) CloseWithoutLinger() { d.closeWith(closeSocket) }
+func (d *Parked) CloseWithoutLinger() { d.closeWith(closeSocketRaw) }
 
 func (d *Parked) closeWith(closeFD func(fd int)) {
 	d.mu.Lock()

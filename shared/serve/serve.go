@@ -21,6 +21,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"sync"
 	"time"
 
@@ -265,6 +266,9 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 // connection was closed as it arrived, because the client could never learn its outcome.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
+		if s.options.Plain {
+			growStack()
+		}
 		if c := requestConn(r); c != nil && !c.isHTTP2.Load() {
 			c.isHTTP2.Store(true)
 			limitUnsentBytes(c)
@@ -287,6 +291,15 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 			c.peerMayStillSend.Store(true) // until the next request begins
 		}
 	}
+}
+
+// growStack gives the goroutine of an HTTP/2 stream, which is new, the stack that a proxy needs. The runtime
+// would otherwise double the stack several times, and copy and adjust a deep chain of frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // closeIdleConns closes the idle HTTP/1 connections that have no unread input. It repeats that every

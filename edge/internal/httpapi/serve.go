@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"runtime"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
@@ -45,9 +44,6 @@ func (a *API) SingleRouteHandler(family route.Family, h Handler) http.Handler {
 }
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
-	if r.ProtoMajor == 2 {
-		growStack()
-	}
 	info := &RequestInfo{}
 	r = a.beginRequest(w, r, info, onInternalListener)
 	if a.StallBudget != nil && stall.MayStall(r) {
@@ -55,15 +51,6 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener b
 		return
 	}
 	a.runHandler(r, info, a.dispatch)
-}
-
-// growStack gives the goroutine of an HTTP/2 stream, which is new, the stack that a call needs. The runtime
-// would otherwise double the stack several times, and copy and adjust a deep chain of frames each time.
-//
-//go:noinline
-func growStack() {
-	var frame [10 << 10]byte
-	runtime.KeepAlive(&frame)
 }
 
 // beginRequest initializes info for r, which has just been read. It returns r with its tracing span attached.
