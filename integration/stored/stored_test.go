@@ -27,10 +27,14 @@ func TestDataOfEarlierReleasesIsIntact(t *testing.T) {
 	if err != nil || len(indexFiles) == 0 {
 		t.Fatalf("no fixtures: %v", err)
 	}
+	// With all stacks at once, a small or busy machine is too slow for their queues to elect leaders.
+	stackSlots := make(chan struct{}, 4)
 	for _, indexFile := range indexFiles {
 		name := strings.TrimSuffix(filepath.Base(indexFile), ".json")
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			stackSlots <- struct{}{}
+			t.Cleanup(func() { <-stackSlots })
 			dir, index := newFixtureDir(t), readIndex(t, indexFile)
 			if err := unpackFixture(strings.TrimSuffix(indexFile, ".json")+".tar.zst", dir); err != nil {
 				t.Fatal(err)
