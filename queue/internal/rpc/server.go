@@ -20,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/jobapi"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
@@ -172,8 +173,8 @@ type Server struct {
 	data    *dataapi.Service
 
 	streamAPI *streamapi.API
+	jobs      *jobapi.Service
 
-	scheduleDueTimes dueTimeCache
 	workerWatchState workerWatchState
 	workerNames      workerNameTracker
 }
@@ -185,11 +186,15 @@ var (
 
 // New returns a Server. The node must be set up to call its OnApplied method.
 func New(c Config) *Server {
-	return &Server{
+	s := &Server{
 		config: c, waiters: longPollWaiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
 		workerNames: workerNameTracker{claimAdded: notify.NewSignal()},
 		streamAPI:   &streamapi.API{Node: c.Node, Streams: c.Streams, Table: c.Table, Names: c.Names},
 	}
+	s.jobs = jobapi.New(jobapi.Config{
+		Node: c.Node, Table: c.Table, StoredName: s.storedNameForNewCall, QuotaPercent: c.QuotaPercent, Log: c.Log,
+	})
+	return s
 }
 
 // Handler returns the handler for the API listener. Every request must carry the token of a role.
@@ -249,4 +254,15 @@ func (s *Server) toRPCError(err error) error {
 	default:
 		return connect.NewError(connect.CodeUnavailable, err)
 	}
+}
+
+// delegate serves an RPC with a handler that knows nothing of the transport.
+func delegate[Request, Response any](
+	ctx context.Context, s *Server, r *connect.Request[Request], handle func(context.Context, *Request) (*Response, error),
+) (*connect.Response[Response], error) {
+	response, err := handle(ctx, r.Msg)
+	if err != nil {
+		return nil, s.toRPCError(err)
+	}
+	return connect.NewResponse(response), nil
 }

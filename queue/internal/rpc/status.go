@@ -91,7 +91,7 @@ func (s *Server) Demand(
 // Kubernetes namespace that the scaler no longer watches, the functions that miss stream messages, and the
 // counts of dead letters (permanently failed calls). It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
-	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
+	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.jobs.LateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
 	report.StreamProblems = s.streamProblems(time.Now().UnixMilli())
 	var functions []fsm.FunctionCounters

@@ -1,4 +1,4 @@
-package rpc
+package jobapi
 
 import (
 	"cmp"
@@ -34,9 +34,9 @@ type scheduleCursor struct {
 	lastSuccessDueUnixMs int64
 }
 
-// lateSchedules returns the schedules whose first due time since their last successful run has passed. The
+// LateSchedules returns the schedules whose first due time since their last successful run has passed. The
 // edges (the proxy nodes) fetch this list, and decide which of them to report as a health issue.
-func (s *Server) lateSchedules(now time.Time) []*wire.LateSchedule {
+func (s *Service) LateSchedules(now time.Time) []*wire.LateSchedule {
 	var progressList []scheduleProgress
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {

@@ -1,4 +1,4 @@
-package rpc
+package jobapi
 
 import (
 	"context"
@@ -56,8 +56,11 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 		})
 
 		functions := table.New()
-		s := &Server{
-			config: Config{Node: &freshlyElectedNode{visible: fsm.New(jobfsm.Kind), committed: committed}, Table: functions},
+		s := &Service{
+			config: Config{
+				Node: &freshlyElectedNode{visible: fsm.New(jobfsm.Kind), committed: committed}, Table: functions,
+				StoredName: func(_ context.Context, function, _ string) (string, error) { return function, nil },
+			},
 		}
 		go func() {
 			time.Sleep(time.Second) // fake time; the function table arrives late

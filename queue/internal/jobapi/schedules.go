@@ -1,4 +1,4 @@
-package rpc
+package jobapi
 
 import (
 	"bytes"
@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
@@ -31,7 +29,7 @@ const (
 // admitSchedulePut validates new schedules, including the runs that they will start, and converts them in
 // place to their stored form. Like the other admit methods, it runs before the request is proposed to Raft,
 // and returns the result for the client if the request is refused, or nil if it may proceed.
-func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
+func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	// The catalog holds the configurations of all jobs.
 	catalog, refusal := s.usableJobCatalog()
 	if refusal != nil {
@@ -135,7 +133,7 @@ func linkReplacedSchedules(newSchedules, existing []*wire.JobSchedule) {
 // checkScheduleQuota returns a refusal if the change would exceed maxSchedules or a quota. The quota is
 // QuotaPercent of maxSchedules. It applies to each job, and to all external callers without an API key
 // (CALLER_KIND_OUTSIDE) together. replaced are the schedules that the added ones supersede.
-func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.OpResult {
+func (s *Service) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.OpResult {
 	quota := maxSchedules
 	if percent := s.config.QuotaPercent; percent > 0 && percent < 100 {
 		quota = maxSchedules / 100 * int(percent)
@@ -185,7 +183,7 @@ func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.O
 }
 
 // admitScheduleDeletion returns a refusal unless the schedule exists and the caller may see it.
-func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResult) {
+func (s *Service) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResult) {
 	isVisible := false
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
@@ -204,7 +202,7 @@ func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResu
 // admitScheduledRun builds the run that a due schedule starts, from the job's current configuration. In fire,
 // InstantUnixMs is the due time. The state machine repeats the checks, but refusing here saves a Raft log
 // entry.
-func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (refusal *wire.OpResult, err error) {
+func (s *Service) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (refusal *wire.OpResult, err error) {
 	var sched *wire.JobSchedule
 	var previousRun []byte
 	previousIsUnfinished := false
@@ -346,17 +344,17 @@ func statusSchedulesByJob(state *jobfsm.State) map[string][]*wire.JobSchedule {
 }
 
 // ListSchedules lists the schedules that callers have created for a job, oldest first.
-func (s *Server) ListSchedules(
-	ctx context.Context, r *connect.Request[wire.ListJobSchedulesRequest],
-) (*connect.Response[wire.ListJobSchedulesResponse], error) {
+func (s *Service) ListSchedules(
+	ctx context.Context, r *wire.ListJobSchedulesRequest,
+) (*wire.ListJobSchedulesResponse, error) {
 	resp := &wire.ListJobSchedulesResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		catalog = state.Config()
-		caller := principalOf(r.Msg)
-		name := visibleJobName(catalog, r.Msg.GetJob(), caller)
+		caller := principalOf(r)
+		name := visibleJobName(catalog, r.GetJob(), caller)
 		for _, sched := range state.Schedules() {
-			if caller.canSeeSchedule(catalog, sched, r.Msg.GetJob(), name) {
+			if caller.canSeeSchedule(catalog, sched, r.GetJob(), name) {
 				resp.Schedules = append(resp.Schedules, publicScheduleCopy(sched))
 			}
 		}
@@ -365,8 +363,8 @@ func (s *Server) ListSchedules(
 		resp.Found = name != "" || len(resp.GetSchedules()) > 0
 	})
 	if err != nil {
-		return nil, s.toRPCError(err)
+		return nil, err
 	}
 	fillScheduleDetails(catalog, resp.GetSchedules())
-	return connect.NewResponse(resp), nil
+	return resp, nil
 }

@@ -1,4 +1,4 @@
-package rpc
+package jobapi
 
 import (
 	"context"
@@ -27,8 +27,8 @@ import (
 // because the end of a run is written only once and a callback missed then is lost. An error means that this
 // node is not the leader, or did not receive the function table (Config.Table, its copy of the list of
 // functions) in time.
-func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	jobCatalog, run := s.lookupCatalogAndRun(finalState.GetId())
 	if run == nil && len(finalState.GetId()) > 0 || !s.config.Table.Synced() {
@@ -57,7 +57,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 	}
 	// Calls are stored under a name that may include the function's namespace. The empty last argument makes
 	// storedNameForNewCall look the namespace up in the function table.
-	name, err = s.storedNameForNewCall(ctx, name, "")
+	name, err = s.config.StoredName(ctx, name, "")
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 
 // lookupCatalogAndRun returns the configurations of all jobs, and a summary of the run with this ID. run is
 // nil if this node does not know it.
-func (s *Server) lookupCatalogAndRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
+func (s *Service) lookupCatalogAndRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			jobCatalog, run = state.Config(), runSummary(state.Run(raftcmd.ID(id)))
@@ -131,7 +131,7 @@ func parseCallbackTarget(jobCatalog *wire.JobConfigure, name string) (target cal
 
 // resolveCallbackFunction returns the name of a job's callback function in the function table. The function
 // must be in the job's namespace, or be configured to accept calls from other namespaces.
-func (s *Server) resolveCallbackFunction(target callbackTarget) (name string, err error) {
+func (s *Service) resolveCallbackFunction(target callbackTarget) (name string, err error) {
 	for _, candidate := range []string{target.function, target.function + "." + target.namespace} {
 		if entry, found := s.config.Table.Get(candidate); found {
 			if record := entry.Record; record.GetNamespace() == target.namespace || record.GetTrustsOtherNamespaces() {

@@ -1,4 +1,4 @@
-package rpc
+package jobapi
 
 import (
 	"cmp"
@@ -6,8 +6,6 @@ import (
 	"errors"
 	"slices"
 	"time"
-
-	"connectrpc.com/connect"
 
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -19,15 +17,13 @@ import (
 // elected one does). It returns the schedules and the runs (executions of jobs) that the scaler must act on:
 // the runs that it requests by ID, active runs that it does not know, and the next queued runs of each job,
 // up to the number in the request's Queued field.
-func (s *Server) Work(
-	ctx context.Context, r *connect.Request[wire.JobWorkRequest],
-) (*connect.Response[wire.JobWorkResponse], error) {
+func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	resp := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
-	maxQueuedPerJob := int(min(r.Msg.GetQueued(), maxQueuedRunsPerJobForScaler))
+	maxQueuedPerJob := int(min(r.GetQueued(), maxQueuedRunsPerJobForScaler))
 	var unknownActive, queued, requested []*wire.JobRun
 	positions := map[*wire.JobRun]int{} // position of each queued run within its job
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		requestedIDs := r.Msg.GetAlso() // the field Also lists the runs that the scaler knows
+		requestedIDs := r.GetAlso() // the field Also lists the runs that the scaler knows
 		isKnownToScaler := make(map[raftcmd.ID]bool, len(requestedIDs))
 		for _, id := range requestedIDs {
 			if len(id) != len(raftcmd.ID{}) || isKnownToScaler[raftcmd.ID(id)] {
@@ -51,11 +47,11 @@ func (s *Server) Work(
 			}
 		}
 		// Schedules are fetched in pages, by position. The request's SchedulesAfter is the cursor.
-		resp.Schedules = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter()))
+		resp.Schedules = schedulePage(state.SchedulesAfter(r.GetSchedulesAfter()))
 		resp.ScheduleCount = uint64(len(state.Schedules()))
 	})
 	if err != nil {
-		return nil, s.toRPCError(err)
+		return nil, err
 	}
 	// Load each run's payload (its Request field) by priority until the size limit is reached. Active runs
 	// that the scaler does not know come first. Queued runs follow round-robin over the jobs, so that one job
@@ -63,7 +59,7 @@ func (s *Server) Work(
 	slices.SortFunc(queued, func(a, b *wire.JobRun) int {
 		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
 	})
-	cachedIDs := r.Msg.GetRead() // the field Read lists the runs whose payload the scaler already has
+	cachedIDs := r.GetRead() // the field Read lists the runs whose payload the scaler already has
 	isCachedByScaler := make(map[string]bool, len(cachedIDs))
 	for _, id := range cachedIDs {
 		isCachedByScaler[string(id)] = true
@@ -71,7 +67,7 @@ func (s *Server) Work(
 	remainingBytes := maxRunPayloadBytesPerResponse
 	for _, runs := range [][]*wire.JobRun{unknownActive, queued, requested} {
 		if err := s.loadRunPayloads(runs, isCachedByScaler, &remainingBytes); err != nil {
-			return nil, s.toRPCError(err)
+			return nil, err
 		}
 	}
 	// loadRunPayloads has cleared the RequestSeq (the payload's key in the store) of each run whose payload
@@ -82,7 +78,7 @@ func (s *Server) Work(
 	})
 	resp.Runs = slices.Concat(unknownActive, queued, requested)
 	slices.SortFunc(resp.Runs, compareRunOrder)
-	return connect.NewResponse(resp), nil
+	return resp, nil
 }
 
 // maxRunPayloadBytesPerResponse limits the total size of the run payloads in one response of Work, which the
@@ -99,7 +95,7 @@ func runForScaler(run *wire.JobRun) *wire.JobRun {
 
 // loadRunPayloads loads the separately stored payloads of runs, skipping those that the scaler has cached,
 // until remainingBytes is used up.
-func (s *Server) loadRunPayloads(runs []*wire.JobRun, isCachedByScaler map[string]bool, remainingBytes *int) error {
+func (s *Service) loadRunPayloads(runs []*wire.JobRun, isCachedByScaler map[string]bool, remainingBytes *int) error {
 	for _, run := range runs {
 		if *remainingBytes <= 0 {
 			return nil
