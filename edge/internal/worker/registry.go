@@ -78,7 +78,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	case wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT:
 		return protocol.RefusalStreamConflict, ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
-		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers or pending calls. "+
+		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers or stored calls. "+
 			"Choose another name.", r.OriginalName), ""
 	default:
 		return "", v.retryReason + "; try again"

@@ -81,6 +81,7 @@ func (a *applier) addCall(id raftcmd.ID, function string) *call {
 	a.callsOutsideBacklog[id] = c
 	a.unfinishedOutsideBacklog.pushBack(c)
 	c.function.counters.Accepted++
+	c.function.storedCalls++
 	return c
 }
 

@@ -60,6 +60,7 @@ type function struct {
 	counters    Counters
 	usage       Usage
 	deadLetters callList
+	storedCalls int  // in any state
 	dirty       bool // the counters must be written once the current log entry is applied
 }
 
@@ -182,6 +183,7 @@ func (m *Machine) loadCall(op Op) error {
 	}
 	m.updateCallHash(c, op.Key, op.Value)
 	m.callsOutsideBacklog[c.id] = c
+	c.function.storedCalls++
 	if !c.state.isUnfinished() {
 		if c.state == Dead { // dead letters keep their payload, other finished calls do not
 			m.addRequestUsage(c)

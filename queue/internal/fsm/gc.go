@@ -119,6 +119,7 @@ func (a *applier) forgetCall(c *call) {
 	// With a nil key and record, this removes the call from the state hash.
 	a.updateCallHash(c, nil, nil)
 	c.isDropped = true
+	c.function.storedCalls--
 	a.deleteRecord(BucketCall, numberKey(c.seq))
 }
 

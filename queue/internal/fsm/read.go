@@ -237,3 +237,10 @@ func (m *Machine) CountersOf(name string) Counters {
 	}
 	return Counters{}
 }
+
+// StoresAnythingOf reports whether a function has an idempotency key or a call in any state. That includes dead
+// letters, and finished calls whose status or result can still be read.
+func (m *Machine) StoresAnythingOf(name string) bool {
+	f := m.functions[name]
+	return f != nil && (f.storedCalls > 0 || f.usage.Keys > 0)
+}

@@ -146,8 +146,8 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			p.response.NotNow = streamRetryReason
 			continue
 		}
-		// CallsWait tells the state machine that unfinished calls are stored under the name.
-		j.Worker.Session, j.CallsWait = p.session, m.CountersOf(f.GetName()).Unfinished() > 0
+		j.Worker.Session = p.session
+		j.CallsWait = workerfsm.IsInUse(m, f.GetName()) // the state machine then keeps the name in its namespace
 		p.commands, p.joinIndexes = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joinIndexes, i)
 	}
 }

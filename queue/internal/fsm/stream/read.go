@@ -201,3 +201,11 @@ func (s *Stream) describe(sub *subscription) Subscription {
 		Failed:             failed, Runnable: lag - failed, LastStatus: r.GetLastStatus(),
 	}
 }
+
+// HasBacklog reports whether any stream retains a message that the function has yet to process.
+func (s *State) HasBacklog(function string) bool {
+	return s != nil && slices.ContainsFunc(s.all, func(stream *Stream) bool {
+		subscription, _ := stream.Subscription(function)
+		return subscription.Lag > 0
+	})
+}

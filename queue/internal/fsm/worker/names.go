@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -50,6 +51,12 @@ func (s *State) Functions() iter.Seq[FunctionInfo] {
 
 // HasFunction reports whether a name belongs to workers, connected or not.
 func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
+
+// IsInUse reports whether anything is stored under a name, including stream messages that are not calls yet. Such
+// a name must not pass to another namespace.
+func IsInUse(m *fsm.Machine, name string) bool {
+	return m.StoresAnythingOf(name) || fsm.StateOf[*stream.State](m).HasBacklog(name)
+}
 
 // HasStoredCalls reports whether unfinished calls or dead letters are stored under a name.
 func HasStoredCalls(m *fsm.Machine, name string) bool {
@@ -135,7 +142,9 @@ func NamesToEvict(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuot
 	for _, evictFromAnyOwner := range []bool{false, true} {
 		unusedRecords = slices.DeleteFunc(unusedRecords, func(r *wire.WorkerFunction) bool {
 			owner, size := QuotaOwner(r), proto.Size(r)
-			shouldEvict := usageByOwner[owner].exceedsQuota(maxNames) || evictFromAnyOwner && bytesToFree > 0
+			// Otherwise one namespace could free the name of another, and then read the results under it.
+			yieldsToOthers := evictFromAnyOwner && bytesToFree > 0 && !m.StoresAnythingOf(r.GetName())
+			shouldEvict := usageByOwner[owner].exceedsQuota(maxNames) || yieldsToOthers
 			if !shouldEvict || HasStoredCalls(m, r.GetName()) {
 				return false
 			}

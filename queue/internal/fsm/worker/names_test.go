@@ -176,3 +176,48 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		t.Errorf("%d complete and %d partial lists, %d journal entries", completeCount, partialCount, len(fx.journal.entries))
 	}
 }
+
+func TestNameStaysInItsNamespaceWhileAnythingIsStored(t *testing.T) {
+	const hourMs = 3_600_000
+	id := raftcmd.ID{1}
+	dropCalls := raftcmd.CollectGarbage{FinishedBeforeUnixMs: 1 << 60, DeadBeforeUnixMs: 1 << 60}
+	succeed := func(fx *fixture, options raftcmd.AcceptOptions) {
+		fx.apply(raftcmd.Accept{ID: id, Function: "f", Caller: raftcmd.Caller{1}, AcceptOptions: options})
+		fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).IssuedID
+		fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeSucceeded, Response: []byte("secret")})
+	}
+	for name, store := range map[string]func(*fixture){
+		"dead letter": func(fx *fixture) { fx.storeDeadLetter(id, "f") },
+		"status":      func(fx *fixture) { succeed(fx, raftcmd.AcceptOptions{}) },
+		"result": func(fx *fixture) {
+			succeed(fx, raftcmd.AcceptOptions{ResponseRetentionMs: hourMs})
+			fx.apply(dropCalls)
+		},
+		"idempotency key": func(fx *fixture) {
+			succeed(fx, raftcmd.AcceptOptions{Key: "k", KeyExpiresUnixMs: fx.nowMs + hourMs})
+			fx.apply(dropCalls)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fx := newFixture(t)
+			joinFromTeamB := func() wire.WorkerVerdict {
+				command := joinCommand("b", &wire.WorkerFunction{Name: "f", Namespace: "team-b"})
+				command.Join.CallsWait = IsInUse(fx.machine, "f")
+				return wire.WorkerVerdict(fx.applyWorkerCommand(command).Count)
+			}
+			fx.joinAndLeave(&wire.WorkerFunction{Name: "f", Namespace: "team-a"})
+			store(fx)
+			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE {
+				t.Errorf("while it is stored: %v", got)
+			}
+			if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
+				t.Errorf("expired: %v", names)
+			}
+			fx.nowMs += 2 * hourMs
+			fx.apply(dropCalls)
+			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_REGISTERED {
+				t.Errorf("after it was dropped: %v", got)
+			}
+		})
+	}
+}

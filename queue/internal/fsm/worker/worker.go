@@ -123,9 +123,9 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 	}
 	f := s.functions[requestedFunction.GetName()]
 	hasWorkers := f != nil && f.workerCount > 0
-	hasUnfinishedCalls := join.GetCallsWait()
+	hasStoredData := join.GetCallsWait()
 	switch {
-	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasUnfinishedCalls):
+	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasStoredData):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name
 	// The fingerprint identifies a worker's configuration, which all workers of a function must share.
 	case hasWorkers && !bytes.Equal(f.record.GetFingerprint(), requestedFunction.GetFingerprint()):
@@ -255,11 +255,11 @@ func RemoveOrphansCommand(m *fsm.Machine) *wire.WorkerCommand {
 }
 
 // ExpiredNames returns the names of the functions that have had no worker for their whole retention period.
-// It omits names with stored calls, because the record marks those calls as meant for workers and protects
-// them from other namespaces.
+// It omits names under which anything is stored, because the record marks that as meant for workers and protects
+// it from other namespaces.
 func ExpiredNames(m *fsm.Machine, nowUnixMs int64) (names []string) {
 	for name, f := range fsm.StateOf[*State](m).functions {
-		if f.isExpired(nowUnixMs) && !HasStoredCalls(m, name) {
+		if f.isExpired(nowUnixMs) && !m.StoresAnythingOf(name) {
 			names = append(names, name)
 		}
 	}
