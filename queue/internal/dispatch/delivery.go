@@ -15,8 +15,28 @@ import (
 // resultOtherNamespace ends an attempt whose stream message is withheld. It has the status with which an edge
 // withholds a message.
 var resultOtherNamespace = attemptResult{
-	outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 403,
+	outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 403, isRefused: true,
 	reason: "not sent: the message belongs to another namespace than the function",
+}
+
+// resultPrivatePath ends the attempt for an external publisher's message to an explicitly private path.
+var resultPrivatePath = attemptResult{
+	outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 403, isRefused: true,
+	reason: "not sent: an external caller published the message, and SlimFaas/PathsStartWithVisibility makes its " +
+		"path private",
+}
+
+// isForPrivatePath reports whether a call delivers an external publisher's message to an explicitly private path.
+// Edges check this too, but those of older releases do not.
+func isForPrivatePath(call fsm.Call, spec *function.Specification, payload []byte) bool {
+	if call.Origin == nil || spec == nil || len(spec.PathsStartWithVisibility) == 0 {
+		return false
+	}
+	var request wire.StoredRequest
+	if proto.Unmarshal(payload, &request) != nil {
+		return false // no edge can send it either
+	}
+	return request.GetPublisher().GetExternal() && spec.IsExplicitlyPrivate(request.GetPath())
 }
 
 // isForOtherNamespace reports whether an attempt delivers a stream message that its function must not get.

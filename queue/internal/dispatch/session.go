@@ -225,7 +225,7 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	result := attemptResult{
 		outcome: reported.GetOutcome(), status: reported.GetStatus(), reason: truncateError(reported.GetError()),
 		retryAfter: time.Duration(min(reported.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
-		response:   reported.GetAnswer(),
+		response:   reported.GetAnswer(), isRefused: reported.GetRefused(),
 	}
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much

@@ -263,6 +263,11 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
+	if isForPrivatePath(att.Call, spec, payload) {
+		d.withAssigner(a, func(now time.Time) { a.finishAttempt(att, resultPrivatePath, now) })
+		d.wakeProposer.Send()
+		return nil
+	}
 	defer d.withAssigner(a, func(now time.Time) { a.markSent(att, now) })
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
