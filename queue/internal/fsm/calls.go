@@ -42,6 +42,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	newCall.enqueuedAtMs = a.nowMs
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
+	a.setAttributes(newCall, cmd.Attributes)
 	payload := cmd.Payload
 	if payload == nil {
 		payload = []byte{} // a nil value would delete the key
@@ -145,6 +146,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		return Result{Code: Invalid, Detail: "unknown outcome"}
 	}
 
+	a.setAttributes(target, cmd.Attributes)
 	target.lastStatus = cmd.Status
 	target.lastError = truncateError(cmd.Error)
 	if len(cmd.Response) > 0 {

@@ -28,6 +28,8 @@ type callState struct {
 	callsByResponseExpiry                   priority.Heap[*call]
 	deadLetterCount                         int // across all functions
 
+	attributesBySeq map[uint64]string // of the calls that have attributes
+
 	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of the uploads in progress
 
@@ -45,6 +47,7 @@ func newCallState() callState {
 		backlog:               backlog{positionByID: newIDTable()},
 		callsOutsideBacklog:   make(map[raftcmd.ID]*call),
 		callsByResponseExpiry: priority.New(responseExpiresBefore),
+		attributesBySeq:       make(map[uint64]string),
 		uploads:               make(map[raftcmd.ID]*upload),
 		idempotencyKeys:       make(map[keyDigest]keyRecord),
 		keysByExpiry:          priority.New(keyExpiry.expiresBefore),
@@ -154,6 +157,8 @@ func loadCallRecord(m *Machine, op Op) (handled bool, err error) {
 		return true, nil
 	case BucketCall:
 		return true, m.loadCall(op)
+	case BucketCallAttributes:
+		return true, m.loadAttributes(op)
 	case BucketFunction:
 		return true, decodeCounters(&m.internFunction(string(op.Key)).counters, op.Value)
 	case BucketUpload:

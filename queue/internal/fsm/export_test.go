@@ -55,6 +55,11 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	}) {
 		add(BucketUpload, m.uploads[id].storeKey(), encodeUpload(m.uploads[id]))
 	}
+	for _, c := range calls {
+		if attributes, ok := m.attributesBySeq[c.seq]; ok {
+			add(BucketCallAttributes, numberKey(c.seq), slices.Concat(c.id[:], []byte(attributes)))
+		}
+	}
 	for _, o := range ops {
 		if err := yield(o); err != nil {
 			return err

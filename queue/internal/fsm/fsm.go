@@ -58,8 +58,9 @@ const (
 	BucketIdempotencyKey // digest of function and idempotency key → key record
 	BucketUpload         // call ID → record of a body that is being uploaded in parts
 	BucketKindRecords    // Kind.Number and key → a record of a pluggable state machine; created on first use
+	BucketCallAttributes // sequence → call ID and attributes; created on first use
 
-	NumBuckets = int(BucketKindRecords) + 1 // number of buckets
+	NumBuckets = int(BucketCallAttributes) + 1 // number of buckets
 )
 
 // Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations that

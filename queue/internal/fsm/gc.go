@@ -120,6 +120,7 @@ func (a *applier) forgetCall(c *call) {
 	a.updateCallHash(c, nil, nil)
 	c.isDropped = true
 	c.function.storedCalls--
+	a.dropAttributes(c)
 	a.deleteRecord(BucketCall, numberKey(c.seq))
 }
 

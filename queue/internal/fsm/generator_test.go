@@ -201,6 +201,7 @@ func (g *generator) withRandomCaller(a raftcmd.Accept) raftcmd.Accept {
 		return a
 	}
 	a.External = g.IntN(2) == 0
+	a.Attributes = "ab"[:len(a.Payload)%3]
 	if a.Key != "" {
 		a.Caller = raftcmd.Caller{1 + byte(g.IntN(4))}
 	}

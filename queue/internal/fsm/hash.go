@@ -29,14 +29,17 @@ func (m *Machine) Hash() uint64 {
 	return m.recordHashSum + recordHash(BucketMeta, metaKeyMachineMetadata, m.encodeMetadata())
 }
 
+// isHashedInMetadata reports whether the bucket's records count towards the sum of everything ever stored.
+func (b Bucket) isHashedInMetadata() bool { return b == BucketPayload || b == BucketCallAttributes }
+
 // updateHash updates the state hash for a write, or for a deletion if value is nil. Calls and idempotency
 // keys are handled by updateCallHash and updateKeyHash instead.
 func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
-	if bucket == BucketPayload && value != nil {
+	if bucket.isHashedInMetadata() && value != nil {
 		sum := binary.BigEndian.AppendUint32(nil, crc32.Checksum(value, castagnoli))
 		m.payloadHashSum += recordHash(bucket, key, sum)
 	}
-	if bucket == BucketPayload || bucket == BucketCall || bucket == BucketIdempotencyKey ||
+	if bucket.isHashedInMetadata() || bucket == BucketCall || bucket == BucketIdempotencyKey ||
 		bucket == BucketMeta && string(key) == string(metaKeyMachineMetadata) {
 		return
 	}

@@ -32,7 +32,7 @@ func Load(appliedIndex uint64, forEachRecord func(func(Op) error) error, kinds .
 }
 
 func (m *Machine) loadRecord(op Op) error {
-	if op.Bucket != BucketPayload { // the hash of all payloads is stored with the machine's metadata
+	if !op.Bucket.isHashedInMetadata() {
 		m.updateHash(op.Bucket, op.Key, op.Value)
 	}
 	// Offer the record to each subsystem (a part of the machine, such as calls) until one recognizes it.

@@ -83,7 +83,12 @@ func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 		}
 		if g.IntN(20) == 0 {
 			var recordHashSum uint64
-			_ = g.machine.forEachRecord(func(o Op) error { recordHashSum += recordHash(o.Bucket, o.Key, o.Value); return nil })
+			_ = g.machine.forEachRecord(func(o Op) error {
+				if o.Bucket != BucketCallAttributes { // like payloads, they are hashed into the metadata record
+					recordHashSum += recordHash(o.Bucket, o.Key, o.Value)
+				}
+				return nil
+			})
 			if recordHashSum != g.machine.Hash() {
 				t.Fatalf("seed %d, entry %d: hash differs from the sum of the record hashes", seed, index)
 			}

@@ -13,7 +13,7 @@ import (
 // An entry is written in the oldest version that supports all of its commands, so nodes of two releases
 // interoperate until a new feature is used. A node that reads a newer version stops before it applies
 // anything.
-const Version = 6
+const Version = 7
 
 // VersionWithCaller is the first version in which an Accept, the command that enqueues a call, says who made
 // the call: Accept.Caller identifies the client, and Accept.External marks an external client without an API
@@ -29,10 +29,13 @@ const VersionWithKinds = 5
 // clock.
 const VersionWithRewindClock = 6
 
+// VersionWithAttributes is the first version that supports Accept.Attributes and Finish.Attributes.
+const VersionWithAttributes = 7
+
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock,
+	6: opRewindClock, 7: opFinishWithAttributes,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
@@ -44,6 +47,8 @@ const (
 	MaxErrorBytes = 4 << 10
 	// MaxIdempotencyKeyBytes is the maximum length of an idempotency key in bytes.
 	MaxIdempotencyKeyBytes = 200
+	// MaxAttributesBytes is the maximum size of a call's attributes in bytes.
+	MaxAttributesBytes = 4 << 10
 	// MaxEntryBytes is the maximum size of an encoded entry in bytes. It fits one payload of wire.MaxPayload bytes
 	// plus the other fields of its command.
 	MaxEntryBytes = 1<<20 + 128<<10
@@ -116,9 +121,17 @@ const (
 	// Added in version 6.
 
 	opRewindClock
+
+	// Added in version 7.
+
+	opAcceptWithAttributes // like opAcceptWithCaller, with flagAttributes
+	opFinishWithAttributes // like opFinishWithResponseOrPostponed, with the attributes before the response
 )
 
 func (a Accept) opcode() opcode {
+	if a.Attributes != "" {
+		return opAcceptWithAttributes
+	}
 	if a.External || a.Caller != (Caller{}) {
 		return opAcceptWithCaller
 	}
@@ -132,6 +145,9 @@ func (a Accept) opcode() opcode {
 }
 
 func (f Finish) opcode() opcode {
+	if f.Attributes != "" {
+		return opFinishWithAttributes
+	}
 	if f.Outcome == OutcomePostponed || len(f.Response) > 0 {
 		return opFinishWithResponseOrPostponed
 	}
@@ -223,11 +239,11 @@ func estimateSize(c Command) int {
 	const fixedFieldsSize = 96
 	switch c := c.(type) {
 	case Accept:
-		return fixedFieldsSize + len(c.Function) + len(c.Payload)
+		return fixedFieldsSize + len(c.Function) + len(c.Attributes) + len(c.Payload)
 	case PutPart:
 		return fixedFieldsSize + len(c.Data)
 	case Finish:
-		return fixedFieldsSize + len(c.Error) + len(c.Response)
+		return fixedFieldsSize + len(c.Error) + len(c.Attributes) + len(c.Response)
 	case KindCommand:
 		return fixedFieldsSize + len(c.Body)
 	default:
@@ -244,7 +260,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeID(c.ID)
 		w.writeString(c.Function, MaxNameBytes)
 		flags := c.encodingFlags()
-		if c.opcode() == opAcceptWithCaller {
+		if c.opcode().hasAcceptFlags() {
 			w.writeUint(uint64(flags))
 		}
 		if flags&flagOptions != 0 {
@@ -257,6 +273,9 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		}
 		if flags&flagCaller != 0 {
 			w.buf = append(w.buf, c.Caller[:]...)
+		}
+		if flags&flagAttributes != 0 {
+			w.writeString(c.Attributes, MaxAttributesBytes)
 		}
 		w.buf = append(w.buf, c.Payload...)
 	case PutPart:
@@ -281,6 +300,9 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeUint(uint64(c.Status))
 		w.writeString(c.Error, MaxErrorBytes)
 		w.writeInt(c.NextAttemptUnixMs)
+		if c.Attributes != "" {
+			w.writeString(c.Attributes, MaxAttributesBytes)
+		}
 		w.buf = append(w.buf, c.Response...)
 	case Cancel:
 		w.writeID(c.ID)
@@ -396,7 +418,7 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 	r := reader{buf: body}
 	var c Command
 	switch op {
-	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller:
+	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller, opAcceptWithAttributes:
 		a := Accept{ID: r.readID(), Function: r.readString(MaxNameBytes)}
 		var flags acceptFlags
 		switch op {
@@ -404,7 +426,7 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 			flags = flagOptions
 		case opAcceptWithBody:
 			flags = flagOptions | flagBody
-		case opAcceptWithCaller:
+		case opAcceptWithCaller, opAcceptWithAttributes:
 			flags = acceptFlags(r.readUint8())
 		}
 		if flags&flagOptions != 0 {
@@ -416,8 +438,11 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		if flags&flagCaller != 0 {
 			a.Caller = r.readCaller()
 		}
+		if flags&flagAttributes != 0 {
+			a.Attributes = r.readString(MaxAttributesBytes)
+		}
 		a.External = flags&flagExternal != 0
-		if op == opAcceptWithCaller && (a.opcode() != op || a.encodingFlags() != flags) {
+		if op.hasAcceptFlags() && (a.opcode() != op || a.encodingFlags() != flags) {
 			r.markFailed() // unknown flags, or flags that the encoder would not have written
 		}
 		a.Payload, r.buf = r.buf, nil
@@ -433,13 +458,16 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		c = DropUpload{ID: r.readID(), LastPartIndex: r.readUint()}
 	case opGrant:
 		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxNameBytes), MaxAttempts: r.readUint32()}
-	case opFinish, opFinishWithResponseOrPostponed:
+	case opFinish, opFinishWithResponseOrPostponed, opFinishWithAttributes:
 		f := Finish{
 			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(),
 			Error:             r.readString(MaxErrorBytes),
 			NextAttemptUnixMs: r.readInt(),
 		}
-		if op == opFinishWithResponseOrPostponed && len(r.buf) > 0 {
+		if op == opFinishWithAttributes {
+			f.Attributes = r.readString(MaxAttributesBytes)
+		}
+		if op != opFinish && len(r.buf) > 0 {
 			f.Response, r.buf = r.buf, nil
 		}
 		c = f
@@ -510,13 +538,18 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 // acceptFlags lists the optional fields of an encoded Accept, beyond its ID, function and payload.
 type acceptFlags uint8
 
-// Each flag corresponds to a field of Accept that is set: External, AcceptOptions, Body or Caller.
+// Each flag corresponds to a field of Accept that is set: External, AcceptOptions, Body, Caller or Attributes.
 const (
 	flagExternal acceptFlags = 1 << iota
 	flagOptions
 	flagBody
 	flagCaller
+	flagAttributes
 )
+
+func (op opcode) hasAcceptFlags() bool {
+	return op == opAcceptWithCaller || op == opAcceptWithAttributes
+}
 
 func (a Accept) encodingFlags() (flags acceptFlags) {
 	if a.External {
@@ -533,6 +566,9 @@ func (a Accept) encodingFlags() (flags acceptFlags) {
 	}
 	if a.Caller != (Caller{}) {
 		flags |= flagCaller
+	}
+	if a.Attributes != "" {
+		flags |= flagAttributes
 	}
 	return flags
 }

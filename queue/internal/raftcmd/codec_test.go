@@ -45,6 +45,11 @@ func sampleCommands() []Command {
 		PutPart{ID: id, Session: 12, Number: 7, MaxBytes: 1 << 30, MaxUploads: 4096, Data: []byte("part")},
 		DropUpload{ID: id, LastPartIndex: 99},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), External: true},
+		Accept{ID: id, Function: "f", Payload: []byte("body"), Attributes: "\xff"},
+		Accept{ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1}, Attributes: "a"},
+		Accept{ID: id, Function: "f", Payload: []byte{}, External: true, Caller: Caller{1}, Attributes: "a"},
+		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a"},
+		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a", Response: []byte("answer")},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
 		Accept{
 			ID: id, Function: "f", Payload: []byte("body"), Caller: Caller{1, 7: 2},
@@ -103,6 +108,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 		// Opcodes are numbered in the order they were introduced. Each case compares with the last opcode of
 		// version want-1.
 		switch op := c.opcode(); {
+		case op > opRewindClock:
+			want = 7
 		case op > opKindCommand:
 			want = 6
 		case op > opAcceptWithCaller:

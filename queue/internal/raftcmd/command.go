@@ -56,6 +56,9 @@ type Accept struct {
 	// Caller distinguishes callers that use the same idempotency key. It is zero in commands written by older
 	// releases, which treat all callers as one.
 	Caller Caller
+	// Attributes is an opaque wire.CallAttributes, or empty. Unlike Payload, it is kept in memory, and until the call
+	// is dropped.
+	Attributes string
 }
 
 // Caller is an opaque identifier of the sender of a call. It is the same for all calls from one sender.
@@ -155,6 +158,8 @@ type Finish struct {
 	// Response is the function's response as an opaque wire.StoredAnswer, or empty. It is retained with the
 	// call until the next attempt.
 	Response []byte
+	// Attributes replaces the call's attributes (see Accept), unless it is empty or the outcome is OutcomeReleased.
+	Attributes string
 }
 
 // Expire turns a Queued or Delayed call into a dead letter without another attempt. Any other state is a

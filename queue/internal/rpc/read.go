@@ -23,9 +23,10 @@ func (s *Server) GetCall(
 	}
 	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
+	var attributes string
 	var exists bool
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
-		call, exists, err = s.lookupCall(ctx, id)
+		call, attributes, exists, err = s.lookupCall(ctx, id)
 		return !exists || call.FinishedUnixMs != 0, err
 	})
 	if err != nil {
@@ -35,6 +36,7 @@ func (s *Server) GetCall(
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	resp := &wire.GetCallResponse{Call: s.toWireCall(call)}
+	resp.Call.Attributes = []byte(attributes)
 	if r.Msg.GetWithRequest() {
 		resp.Request = s.loadRequest(call)
 	}
@@ -80,14 +82,17 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 
 // lookupCall returns the call as of the latest commit. It first waits for a read barrier, which fails unless
 // this node is still the Raft leader. ok is false if there is no such call.
-func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
+func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, attributes string, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
-		return c, false, err
+		return c, "", false, err
 	}
-	s.config.Node.View(func(m *fsm.Machine) { c, ok = m.Call(id) })
-	return c, ok, nil
+	s.config.Node.View(func(m *fsm.Machine) {
+		c, ok = m.Call(id)
+		attributes = m.AttributesOf(c)
+	})
+	return c, attributes, ok, nil
 }
 
 func (s *Server) toWireCall(c fsm.Call) *wire.Call {
@@ -122,7 +127,7 @@ func (s *Server) GetResult(
 	if err != nil {
 		return nil, err
 	}
-	call, ok, err := s.lookupCall(ctx, id)
+	call, attributes, ok, err := s.lookupCall(ctx, id)
 	switch {
 	case err != nil:
 		return nil, s.toRPCError(err)
@@ -130,6 +135,7 @@ func (s *Server) GetResult(
 		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
 	resp := &wire.GetResultResponse{Call: s.toWireCall(call)}
+	resp.Call.Attributes = []byte(attributes)
 	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.ResponseExpiresUnixMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}

@@ -233,6 +233,8 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxNameBytes))
 	case storedName == "" || len(storedName) > maxStoredNameBytes:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
+	case len(a.GetAttributes()) > raftcmd.MaxAttributesBytes:
+		return refuse(wire.Code_CODE_INVALID, "attributes are too large")
 	case su.refuseIfDiskFull(id, opIndex, consumed):
 		return consumed
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
@@ -272,6 +274,9 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
 		}
+	}
+	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithAttributes {
+		accept.Attributes = string(a.GetAttributes())
 	}
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
 	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first

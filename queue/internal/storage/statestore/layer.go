@@ -210,12 +210,15 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 // created on first use. That raises the file's version, so that releases without kinds reject the file.
 func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	b := w.tx.Bucket(bucketNames[bucket])
-	if b != nil || bucket != fsm.BucketKindRecords {
+	if b != nil || bucket < fsm.BucketKindRecords {
 		return b, nil
 	}
 	b, err := w.tx.CreateBucket(bucketNames[bucket])
 	if err != nil {
-		return nil, fmt.Errorf("making the bucket of durable kinds: %w", err)
+		return nil, fmt.Errorf("making bucket %d: %w", bucket, err)
+	}
+	if bucket == fsm.BucketCallAttributes { // older releases can do without it
+		return b, nil
 	}
 	return b, raiseVersion(w.tx, fileVersionWithKinds)
 }

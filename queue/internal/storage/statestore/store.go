@@ -270,7 +270,7 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
-	// BucketKindRecords, the last fsm bucket, is created on first use. Payloads and call records each have a
+	// BucketKindRecords and later buckets are created on first use. Payloads and call records each have a
 	// bucket of blocks (packed values) and one of bitmaps that mark the values that are not deleted.
 	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKindRecords]), bucketMeta, bucketReferences,
 		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
@@ -514,7 +514,7 @@ func (s *Store) ForEachRecord(yield func(fsm.Op) error) (err error) {
 				continue
 			}
 			bucket := tx.Bucket(name)
-			if bucket == nil && b == fsm.BucketKindRecords {
+			if bucket == nil && b >= fsm.BucketKindRecords {
 				continue
 			}
 			err := bucket.ForEach(func(key, stored []byte) error {

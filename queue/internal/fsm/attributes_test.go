@@ -1,0 +1,56 @@
+package fsm
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+)
+
+func TestAttributesLastAsLongAsTheirCall(t *testing.T) {
+	t.Parallel()
+	m := New()
+	store := memStore{}
+	id := raftcmd.ID{1}
+	load := func(s memStore) *Machine {
+		t.Helper()
+		loaded, err := Load(m.AppliedIndex(), s.forEachRecord)
+		if err != nil || loaded.Hash() != m.Hash() {
+			t.Fatalf("the loaded state differs: %v", err)
+		}
+		return loaded
+	}
+	apply := func(c raftcmd.Command, want string) uint64 {
+		t.Helper()
+		results, _, ops := m.Apply(m.AppliedIndex()+1, raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}})
+		store.applyOps(ops)
+		for _, machine := range []*Machine{m, load(store)} {
+			if call, _ := machine.Call(id); machine.AttributesOf(call) != want {
+				t.Fatalf("after %+v: %q, want %q", c, machine.AttributesOf(call), want)
+			}
+		}
+		return results[0].IssuedID
+	}
+	session := apply(raftcmd.OpenSession{Name: "edge", Incarnation: "1", Kind: 1}, "")
+	apply(raftcmd.Accept{ID: id, Function: "f", Attributes: "first"}, "first")
+	apply(raftcmd.Accept{ID: id, Function: "f", Attributes: "duplicate"}, "first")
+	fence := apply(raftcmd.Grant{ID: id, Session: session}, "first")
+	apply(raftcmd.Finish{ID: id, Fence: fence + 1, Outcome: raftcmd.OutcomeDead, Attributes: "stale"}, "first")
+	apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Attributes: "second"}, "second")
+	apply(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: id}}, "second")
+	apply(raftcmd.Cancel{ID: id}, "second")
+
+	seenByOlderRelease := maps.Clone(store)
+	delete(seenByOlderRelease, BucketCallAttributes)
+	load(seenByOlderRelease)
+
+	leftByOlderRelease := maps.Clone(store[BucketCallAttributes])
+	apply(raftcmd.CollectGarbage{FinishedBeforeUnixMs: 2}, "")
+	if len(store[BucketCallAttributes])+len(m.attributesBySeq) != 0 {
+		t.Error("attributes outlive their call")
+	}
+	store[BucketCallAttributes] = leftByOlderRelease
+	if len(load(store).attributesBySeq) != 0 {
+		t.Error("the attributes of a dropped call were loaded")
+	}
+}
