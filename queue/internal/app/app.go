@@ -20,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/natsserver"
@@ -178,6 +179,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
 		},
 	})
+	hostService := hosts.New(adapter, a.functionTable, a.log)
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
 		TokensByRole:       a.secrets.tokens,
@@ -196,7 +198,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
-		ProcessStatus: a.processStatus, Streams: a.streams,
+		ProcessStatus: a.processStatus, Streams: a.streams, Hosts: hostService,
 	})
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
@@ -219,6 +221,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(service.ManageWorkersAsLeader)
 	a.node.OnChange(a.streams.OnApplied)
 	a.node.OnLeading(a.streams.RunAsLeader)
+	a.node.OnChange(service.NotifyHostChanges)
+	a.node.OnLeading(hostService.RunAsLeader)
 	a.rpcServer = service
 
 	a.apiServer = serve.New(serve.Options{

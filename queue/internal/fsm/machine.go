@@ -61,8 +61,11 @@ func New(kinds ...Kind) *Machine {
 		sessionState: sessionState{
 			sessions: make(map[uint64]*Session), sessionsByName: make(map[string]uint64), locks: make(map[string]Lock),
 		},
-		scalerState: scalerState{lastActivityMs: make(map[string]int64), overrides: make(map[string]Override)},
-		kinds:       instantiateKinds(kinds),
+		scalerState: scalerState{
+			lastActivityMs: make(map[string]int64), overrides: make(map[string]Override),
+			hostOverrides: make(map[string]Override),
+		},
+		kinds: instantiateKinds(kinds),
 	}
 	for number, k := range m.kinds {
 		if _, ok := k.state.(CallOwner); ok {

@@ -1,6 +1,16 @@
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import (
+	"iter"
+	"maps"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+)
+
+// HostOverridePrefix starts the names of the overrides in which package hosts stores host names. No function can
+// have such a name.
+const HostOverridePrefix = "host/"
 
 // scalerState holds what the queue stores on behalf of the scalers, which start and stop replicas: when each
 // function was last active, and its override, a replica count set by an operator. It also holds the ID of
@@ -10,7 +20,20 @@ type scalerState struct {
 	// lastActivityMs (in Unix milliseconds) and overrides are keyed by function name.
 	lastActivityMs map[string]int64
 	overrides      map[string]Override
+	// hostOverrides may be many, so they are kept out of the way of those who read all overrides.
+	hostOverrides map[string]Override
 }
+
+// overridesFor returns the map that holds the override with this name.
+func (s *scalerState) overridesFor(name string) map[string]Override {
+	if strings.HasPrefix(name, HostOverridePrefix) {
+		return s.hostOverrides
+	}
+	return s.overrides
+}
+
+// HostOverrides yields the overrides with HostOverridePrefix, which Overrides omits, in no particular order.
+func (m *Machine) HostOverrides() iter.Seq[Override] { return maps.Values(m.hostOverrides) }
 
 // applyScalerCommand applies c if it is a command for scalerState, or RewindClock, which sets the state
 // machine's replicated time back. handled is false for all other commands.
@@ -46,7 +69,7 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 		return true, err
 	case BucketOverride:
 		override, err := decodeOverride(o.Key, o.Value)
-		m.overrides[override.Function] = override
+		m.overridesFor(override.Function)[override.Function] = override
 		return true, err
 	default:
 		return false, nil
@@ -73,10 +96,16 @@ func (a *applier) setInstallation(c raftcmd.SetInstallation) Result {
 
 // expireOverrides removes the overrides that have expired.
 func (a *applier) expireOverrides() {
-	for _, name := range sortedKeys(a.overrides) {
-		if o := a.overrides[name]; o.UntilUnixMs <= a.nowMs {
-			a.removeOverride(o)
+	expired := map[string]Override{}
+	for _, overrides := range []map[string]Override{a.overrides, a.hostOverrides} {
+		for name, o := range overrides {
+			if o.UntilUnixMs <= a.nowMs {
+				expired[name] = o
+			}
 		}
+	}
+	for _, name := range sortedKeys(expired) {
+		a.removeOverride(expired[name])
 	}
 }
 
@@ -101,20 +130,20 @@ func (a *applier) setOverride(c raftcmd.SetOverride) Result {
 	}
 	o := Override{Function: c.Function, Replicas: c.Replicas, UntilUnixMs: c.UntilUnixMs}
 	if c.Replicas < 0 {
-		if _, ok := a.overrides[c.Function]; !ok {
+		if _, ok := a.overridesFor(c.Function)[c.Function]; !ok {
 			return Result{Code: NotFound, Detail: "no override"}
 		}
 		a.removeOverride(o)
 		return Result{}
 	}
-	a.overrides[o.Function] = o
+	a.overridesFor(o.Function)[o.Function] = o
 	a.putRecord(BucketOverride, []byte(o.Function), encodeOverride(o))
 	a.changes = append(a.changes, Change{Topic: TopicOverride, Override: &o})
 	return Result{}
 }
 
 func (a *applier) removeOverride(o Override) {
-	delete(a.overrides, o.Function)
+	delete(a.overridesFor(o.Function), o.Function)
 	a.deleteRecord(BucketOverride, []byte(o.Function))
 	o.Replicas = -1 // tells watchers that the override was removed
 	a.changes = append(a.changes, Change{Topic: TopicOverride, Override: &o})

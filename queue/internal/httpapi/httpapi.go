@@ -19,6 +19,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -45,6 +46,8 @@ type Queue interface {
 	// DeleteWorkerNames deletes function names that workers registered and that have no connected worker any
 	// more.
 	DeleteWorkerNames(ctx context.Context, names []string) error
+	// ReleaseHost deletes the reservation of a host name.
+	ReleaseHost(context.Context, hosts.Reservation) error
 }
 
 // request is an operator's request. The route handlers are its methods.
@@ -75,6 +78,8 @@ var routes = map[string]route{
 	"POST /dead-letters/{}/redrive": {request.redriveDead, struct{ Redriven uint64 }{}},
 	"GET /history":                  {request.getHistory, stats.History{}},
 	"GET /history/{}":               {request.getHistory, stats.History{}},
+	"GET /hosts":                    {request.listHosts, []reservedHost{}},
+	"DELETE /hosts/{}":              {request.releaseHost, reservedHost{}},
 	"GET /savings":                  {request.getSavings, stats.Savings{}},
 	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
 	"GET /workers":                  {request.listWorkerNames, []workerName{}},

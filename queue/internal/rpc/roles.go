@@ -116,6 +116,7 @@ var rolesByProcedure = map[string][]string{
 	wireconnect.JobServiceListSchedulesProcedure: {RoleEdge},
 	wireconnect.JobServiceWorkProcedure:          {RoleScaler},
 
+	wireconnect.HostServiceWatchHostsProcedure:      {RoleEdge},
 	wireconnect.WorkerServiceChangeWorkersProcedure: {RoleEdge},
 	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
 

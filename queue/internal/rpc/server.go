@@ -13,6 +13,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -20,6 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/queue/internal/jobapi"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -158,6 +160,8 @@ type Config struct {
 	Data dataapi.Limits
 	// Streams publishes to streams and administers them.
 	Streams *streams.Service
+	// Hosts stores the host names of functions.
+	Hosts *hosts.Service
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
 	// ClusterClient.StreamLog.
 	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
@@ -177,6 +181,7 @@ type Server struct {
 
 	workerWatchState workerWatchState
 	workerNames      workerNameTracker
+	hostChangeCount  atomic.Uint64 // log entries that have changed the reserved hosts
 }
 
 var (
@@ -210,6 +215,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewTableServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewWorkerServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewHostServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
 	// The AskService handles HTTP requests that an edge forwards to the leader, such as those for dead
 	// letters.

@@ -63,7 +63,8 @@ func (d *Driver) CopyReplicaLog(
 // publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
 // warnings. The caller holds d.mu.
 func (d *Driver) publishWorkload(w *workload) {
-	if d.activeWorkloadByName[w.name] != w {
+	w = d.activeWorkloadByName[w.name] // an ignored workload is reported through the one that has its name
+	if w == nil {
 		return
 	}
 	if w.planner.IsOrphaned() {
@@ -74,6 +75,8 @@ func (d *Driver) publishWorkload(w *workload) {
 	d.addComposeDependencies(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.nameConflictWarnings(w)...)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
+	state.Project = w.project
+	state.IgnoredHosts = d.ignoredHosts(w)
 	if !d.publishedState.Publish(state) {
 		return
 	}

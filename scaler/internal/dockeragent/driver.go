@@ -421,6 +421,7 @@ func (d *Driver) removeWorkload(w *workload) {
 	delete(d.workloads, w.workloadKey)
 	d.republishProject(w)
 	if d.activeWorkloadByName[w.name] != w {
+		d.publishWorkload(w)
 		return
 	}
 	d.publishedState.Delete(w.name)

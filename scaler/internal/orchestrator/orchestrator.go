@@ -100,6 +100,10 @@ type Workload struct {
 	ReplicaCreateError string
 	// DriverWarnings are the driver's warnings for users, of one sentence each.
 	DriverWarnings []string
+	// Project is the Compose project, if any.
+	Project string
+	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
+	IgnoredHosts []string
 	// Command is the command line of a local process, without secrets. Images are those of the containers.
 	Command string
 	Images  []string

@@ -30,6 +30,8 @@ func BuildRecord(
 		Warnings:              f.Warnings,
 		Ports:                 BuildGrants(f.Ports),
 		ListsStreams:          len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown,
+		Project:               f.Project,
+		IgnoredHosts:          f.IgnoredHosts,
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}

@@ -117,6 +117,19 @@ func (r HostRules) assignHosts(
 	return owners
 }
 
+// ignoredHosts returns the IgnoredHosts of winner after it has displaced loser, a workload of the same name. Edges
+// refuse these hosts, so those that loser could not have had are left out.
+func (r HostRules) ignoredHosts(winner, loser *Function) []string {
+	hosts := slices.Concat(winner.IgnoredHosts, loser.IgnoredHosts)
+	for _, entry := range loser.Spec.HostEntries() {
+		if r.refusalReason(loser.Namespace, entry.Host) == "" {
+			hosts = append(hosts, entry.Host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
 // oldestFirst returns the functions for which include returns true, in order of creation.
 func oldestFirst(functions map[string]*Function, include func(*Function) bool) []*Function {
 	var selected []*Function

@@ -193,6 +193,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 			winner, loser = other, fn
 		}
 		withWarning := *winner
+		withWarning.IgnoredHosts = s.HostRules.ignoredHosts(winner, loser)
 		withWarning.Warnings = append(slices.Clone(winner.Warnings),
 			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first workload with a name takes precedence")
 		snapshot.Functions[fn.Name] = &withWarning

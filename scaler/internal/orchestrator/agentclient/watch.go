@@ -199,7 +199,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		Annotations: src.Annotations, DesiredReplicas: src.Wanted, Revision: formatRevision(src.Revision),
 		ExternallyManaged: src.Fixed,
 		StoppedByUser:     src.StoppedByUser, RanToCompletion: src.Finished, SetupErrors: src.Problems,
-		DriverWarnings: src.Warnings, Command: src.Command,
+		DriverWarnings: src.Warnings, Command: src.Command, Project: src.Project, IgnoredHosts: src.IgnoredHosts,
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
 	if src.Image != "" {
