@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
@@ -34,6 +36,7 @@ func TestResponsesMatchDocument(t *testing.T) {
 	s.exerciseDashboardStream()
 	s.exerciseControl()
 	s.exerciseWithoutScaler()
+	s.exerciseHosts()
 	for template, item := range doc.Paths.Map() {
 		for method, operation := range item.Operations() {
 			if !s.succeeded[operation] {
@@ -41,6 +44,23 @@ func TestResponsesMatchDocument(t *testing.T) {
 			}
 		}
 	}
+}
+
+// exerciseHosts replaces the cluster, because a function can vanish from it only by a restart.
+func (s *stack) exerciseHosts() {
+	state := s.t.TempDir()
+	start := func(name, awaitedState string) {
+		s.cluster = cluster.Start(s.t, cluster.Options{Queues: 1, Ports: 20, State: state, Functions: fmt.Sprintf(
+			"  %s: {command: [sleep, '600'], annotations: {SlimFaas/Function: 'true', SlimFaas/Host: %[1]s.test}}\n", name)})
+		harness.HostClient{T: s.t, Cluster: s.cluster}.Await(200, "GET /hosts", awaitedState)
+	}
+	start("wiki", "Claimed")
+	s.expect(409, "DELETE /hosts/wiki.test")
+	s.cluster.Stop(syscall.SIGTERM)
+	start("blog", "Vanished")
+	s.expect(200, "GET /hosts")
+	s.expect(200, "DELETE /hosts/wiki.test")
+	s.expect(404, "DELETE /hosts/wiki.test")
 }
 
 func (s *stack) exerciseFunctionsAndEvents() {

@@ -296,6 +296,8 @@ func (s *stack) probeRoutes() {
 	}
 	s.waitAndProbe("/explain/patient", `"Waiting":1`)
 	s.waitAndProbe("/job/report/"+runID+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.probe(http.MethodGet, "/hosts", nil, "")
+	s.probe(http.MethodDelete, "/hosts/unknown.example", nil, "")
 	s.probe(http.MethodGet, "/workers", nil, "")
 	s.probe(http.MethodDelete, "/workers/nobody-*", nil, "")
 	s.probeDataRoutes()

@@ -33,6 +33,7 @@ const (
 	ReadResult       // read the stored response to an async call
 	ReportAnyMessage // report the result of a stream message, even if the stream is private
 	ReachSubscriber  // have an event delivered to a function
+	DeliverMessage   // have an external publisher's stream message delivered to a function
 	DelayFreely      // delay an async call beyond EDGE_KEYLESS_MAX_DELAY
 	ExceedQuota      // be exempt from the per-caller limits
 	ChooseNamespace  // use the data of any namespace
@@ -70,6 +71,10 @@ type Resource struct {
 	IsPreflight bool
 	// IsStreamDelivery marks an async call that delivers a stream message.
 	IsStreamDelivery bool
+	// HasPrivatePath marks an async call whose path is private, whatever Path says.
+	HasPrivatePath bool
+	// Subscription is the target of a stream message.
+	Subscription *StreamSubscription
 	// Event is the name of an event.
 	Event string
 	// Namespace is the namespace that a data request asks for, if any.

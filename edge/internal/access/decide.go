@@ -52,6 +52,8 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return decideSubscriber(p, r)
 	case UseStreams:
 		return decideStore(p, p.settings.PublicStreams)
+	case DeliverMessage:
+		return decideMessage(r)
 	case UseData:
 		return decideData(p, r)
 	case RegisterWorker:
@@ -109,6 +111,8 @@ func decideStoredCall(p *Principal, r Resource) Decision {
 	switch {
 	case p.isInternalTo(r.Function):
 		return Allow
+	case r.HasPrivatePath:
+		return Deny
 	case r.IsStreamDelivery: // it is not the call of any external caller, and its stream may be private
 		return Deny
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
+	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -127,6 +128,8 @@ func startEdge(t *testing.T, settings string) *edge {
 			}
 			o.OperatorRoutesOnPublic = isOpen
 			o.CorsIsDefault = true
+			o.ReservedHosts = reservedhosts.New()
+			o.ReservedHosts.Replace([]string{"vanished.example.com"})
 			o.OperatorKeys = openKeys(t, operatorKey)
 			if strings.Contains(settings, "keys") {
 				o.CallerKeys = openKeys(t, callerKey)

@@ -107,9 +107,12 @@ func callID(call string) string {
 	return callid.ID{6: 0x70, 8: 0x80, 15: byte(slices.Index(storedCalls, call))}.String()
 }
 
-func storedCall(id []byte) *wire.Call {
-	name, _, _ := strings.Cut(storedCalls[id[15]], "/")
+func (e *edge) storedCall(id []byte) *wire.Call {
+	name, path, _ := strings.Cut(storedCalls[id[15]], "/")
 	call := &wire.Call{Function: name, FinishedUnixMs: 1}
+	if f, ok := e.Functions.Get(name); ok {
+		call.Attributes = []byte(message.EncodeAttributes(f.Spec(), "/"+path))
+	}
 	if callid.ID(id).IsStreamDelivery() {
 		call.Stream = "private"
 	}
@@ -128,11 +131,11 @@ func (e *edge) registerAsync(streamRoutes *streamapi.Routes) {
 			return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 		},
 		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-			return &wire.GetCallResponse{Call: storedCall(r.GetId())}, nil
+			return &wire.GetCallResponse{Call: e.storedCall(r.GetId())}, nil
 		},
 		GetResult: func(_ context.Context, r *wire.GetResultRequest) (*wire.GetResultResponse, error) {
 			result, err := proto.Marshal(&wire.StoredAnswer{Status: http.StatusOK})
-			return &wire.GetResultResponse{Call: storedCall(r.GetId()), Answer: result}, err
+			return &wire.GetResultResponse{Call: e.storedCall(r.GetId()), Answer: result}, err
 		},
 	})
 }

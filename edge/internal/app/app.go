@@ -37,6 +37,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
@@ -86,6 +87,7 @@ type App struct {
 	functions      *replica.Set
 	functionTable  *table.Table
 	tableFollower  *table.Follower
+	reservedHosts  *reservedhosts.List
 	queueClient    *queueclient.Client
 	bus            *nc.Bus
 	tlsFiles       *tlsconf.Files             // nil if connections to the queue are not encrypted
@@ -278,6 +280,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
 	a.functionTable.OnChange(a.applyRecord)
+	a.reservedHosts = reservedhosts.New()
 	a.tableFollower = &table.Follower{
 		Table: a.functionTable, Bus: a.bus, Name: options.Name, Pull: a.queueClient.PullTable, Log: a.log,
 	}
@@ -378,6 +381,10 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	defer a.subscribeAll()()
 	backgroundTasks.Go(func() error { return a.tableFollower.Run(backgroundCtx) })
+	backgroundTasks.Go(func() error {
+		a.reservedHosts.Follow(backgroundCtx, a.queueClient, a.functionTable.Synced, a.log)
+		return nil
+	})
 	backgroundTasks.Go(func() error { a.tuneHeap(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.waker.Run(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.healthChecker.Run(backgroundCtx); return nil })

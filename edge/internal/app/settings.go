@@ -72,6 +72,8 @@ type Access struct {
 	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: *, none or a comma-separated list. It applies to public data, functions' ports and routed Services only if it is set explicitly."`
 	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
 
+	RejectUnknownHosts bool `env:"REJECT_UNKNOWN_HOSTS" envDefault:"false" doc:"Respond with 404 on the public listener to every host name with a dot that is neither in a function's SlimFaas/Host nor in EDGE_OWN_HOSTS. IP addresses, single-label names such as slimfaas, and Service names that end in .svc or .local keep working."`
+
 	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default
 }
 

@@ -106,7 +106,7 @@ func newAcceptOp(id callid.ID, function string, payload []byte, opts message.Cal
 		DelayMs: ceilMilliseconds(opts.Delay), MaxAgeMs: ceilMilliseconds(opts.MaxAge),
 		KeepResultMs: ceilMilliseconds(opts.ResultTTL),
 		// CallerKind selects the queue quota that the call counts against.
-		CallerKind: opts.CallerKind, Workload: opts.Workload,
+		CallerKind: opts.CallerKind, Workload: opts.Workload, Attributes: []byte(opts.Attributes),
 	}
 }
 

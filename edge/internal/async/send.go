@@ -66,6 +66,7 @@ func (d *Deliverer) runAttempt(
 		result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED,
 			"not sent: an external caller published the message, and the function is no longer public for it")
 		result.Status = http.StatusForbidden
+		result.Refused = true
 		return result
 	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1

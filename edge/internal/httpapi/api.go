@@ -38,6 +38,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
@@ -59,6 +60,10 @@ type Options struct {
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
+	// ReservedHosts are the host names under which the edge serves none of its own routes. It may be nil.
+	ReservedHosts *reservedhosts.List
+	// RejectUnknownHosts extends that to every name that is not the edge's own.
+	RejectUnknownHosts bool
 	// RequestLimits bounds the size of a request's header and URI.
 	RequestLimits validate.Limits
 	// MaxBodyBytes is the maximum request body size in bytes, unless the function sets its own. Larger bodies get

@@ -222,6 +222,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
 	want := message.CallOptions{
 		Delay: 90 * time.Second, MaxAge: time.Hour, ResultTTL: 90 * time.Minute, IdempotencyKey: "order 17",
+		Attributes: "\n\x01/", // a wire.CallAttributes with the path
 	}
 	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.CallerID{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || fx.lastOptions != want {
@@ -234,7 +235,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	}
 	doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
 	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.CallerID{}
-	if fx.lastOptions != (message.CallOptions{}) {
+	if fx.lastOptions != (message.CallOptions{Attributes: want.Attributes}) {
 		t.Errorf("nothing asked for: %+v", fx.lastOptions)
 	}
 	enqueuedBefore := len(fx.enqueuedRequests)

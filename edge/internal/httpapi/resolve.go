@@ -33,6 +33,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	if a.StrictOrigins && !a.checkHostAllowed(w, r, info) {
 		return nil
 	}
+	if r.Method == http.MethodOptions && !a.checkPreflightHost(w, r, info) {
+		return nil
+	}
 	w, responded := a.handleCORS(w, r, info)
 	if responded {
 		return nil
@@ -48,6 +51,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	requestRoute, refusal := validate.Check(toValidate, a.RequestLimits)
 	if a.StrictOrigins && a.refuseUnknownLocalhostName(w, r, info, requestRoute) {
+		return nil
+	}
+	if toValidate.HostFunction == "" && !a.checkHostServesOwnRoutes(w, r, identity, info) {
 		return nil
 	}
 	info.writer.addsStreamFields = requestRoute.Family.IsStream()

@@ -37,6 +37,8 @@ type CallOptions struct {
 	// Workload identifies the Kubernetes workload behind the function name when the call is accepted, so that
 	// the call is not delivered to another workload that later takes the name.
 	Workload string
+	// Attributes are the result of EncodeAttributes.
+	Attributes string
 }
 
 // CallerID is an opaque identifier that is the same for all requests of one caller.

@@ -3,6 +3,7 @@ package message
 import (
 	"slices"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -22,9 +23,6 @@ func TakeCredentials(stored *wire.StoredRequest) (credentials []*wire.Header) {
 // PrepareStreamMessage applies the access rules of events to a stream message that is about to be sent to a function.
 // It restores the credentials that the function may have, and reports whether the function may have the message. Any
 // other request is left as it is.
-//
-// The queue admits only subscribers that agree with a stream's visibility. This check is for a function that has become
-// private since, and in particular for one that was subscribed by request, which no annotation would unsubscribe.
 func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecord, spec *function.Specification) bool {
 	publisher := stored.GetPublisher()
 	if publisher == nil {
@@ -36,11 +34,10 @@ func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecor
 	if !publisher.GetExternal() {
 		return true
 	}
-	if subscription, ok := spec.StreamSubscription(headerValue(stored, wire.HeaderStreamName)); ok {
-		return subscription.Visibility == function.Public
+	subscription := access.StreamSubscription{
+		Stream: headerValue(stored, wire.HeaderStreamName), Spec: spec,
+		IsDeclaredButUnlisted: publisher.GetSubscribedByAnnotation() && !record.GetListsStreams(),
 	}
-	if publisher.GetSubscribedByAnnotation() && !record.GetListsStreams() {
-		return true // the annotation that admitted the public stream still applies, though the record lacks it
-	}
-	return spec.PathVisibility(stored.GetPath()) == function.Public && !spec.RequireKey
+	resource := access.Resource{Path: stored.GetPath(), Subscription: &subscription}
+	return access.Decide(&access.Principal{}, access.DeliverMessage, resource) == access.Allow
 }

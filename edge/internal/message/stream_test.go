@@ -33,6 +33,7 @@ func TestExternalMessageReachesOnlyPublicSubscribers(t *testing.T) {
 		{map[string]string{stream: "Public:orders", visibility: "Private"}, true},
 		{map[string]string{stream: "Private:orders"}, false},
 		{nil, true},
+		{map[string]string{stream: "orders", function.AnnotationPathsStartWithVisibility: "Private:/admin"}, false},
 		{map[string]string{stream: "Public:other", visibility: "Private"}, false},
 		{map[string]string{function.AnnotationPathsStartWithVisibility: "Private:/admin"}, false},
 		{map[string]string{function.AnnotationRequireKey: "true"}, false},

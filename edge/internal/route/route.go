@@ -44,6 +44,8 @@ const (
 	AllDeadLetters
 	WorkerNames
 	WorkerName // delete one of the function names that workers have registered
+	Hosts      // the host names that are reserved for functions
+	Host       // release one of them
 	Activity   // a function's recent async attempts and event deliveries
 	History    // statistics over time
 	Savings    // what scaling to zero has saved
@@ -175,6 +177,9 @@ var patterns = []pattern{
 	{family: WorkerName, metricsLabel: "/workers/{functionName}", literal: "workers", params: 1,
 		methods: []string{"DELETE"},
 		action:  access.Operate, servedByQueue: true},
+	ofQueue(Hosts, "hosts", 0),
+	{family: Host, metricsLabel: "/hosts/{host}", literal: "hosts", params: 1, methods: []string{"DELETE"},
+		action: access.Operate, servedByQueue: true},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{family: Debug, metricsLabel: "/debug/{**path}", literal: "debug", tail: true,

@@ -93,6 +93,7 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	options.CallerKind = info.Caller.Kind()
 	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
+	options.Attributes = message.EncodeAttributes(info.Function.Spec(), info.Subpath)
 	if !a.checkDelayAllowed(w, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
@@ -279,8 +280,7 @@ func (a Routes) checkStreamCallback(
 	return a.Streams.CheckPublic(w, r, info, found.GetCall().GetStream())
 }
 
-// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the root path of the
-// call's function.
+// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the path that was called.
 func (a Routes) serveCallStatus(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 	id, err := callid.ParseElementID(info.Name)
 	if err != nil {
@@ -321,6 +321,7 @@ func (a Routes) checkCallAccess(
 	}
 	id, _ := callid.ParseElementID(info.Name) // the handler has refused an invalid ID
 	resource := access.Resource{IsStreamDelivery: id.IsStreamDelivery()}
+	resource.Path, resource.HasPrivatePath = message.CalledPath(call)
 	f, exists := a.api.FindFunction(call.GetFunction())
 	if exists {
 		resource.Function = f

@@ -92,6 +92,7 @@ parameters:
     enum: [incr, decr, incrby, decrby, incrbyfloat]
     text: "`incr` and `decr` count by 1, and the others by the parameter `by`."
   name: {in: path, text: "A function name that workers registered. A trailing `*` matches any suffix."}
+  host: {in: path, text: "A host name or wildcard, as `GET /hosts` lists it."}
   file: {in: path, text: "The file's name, such as `style.css`."}
 
   waitForReplica:

@@ -158,6 +158,22 @@ sections:
     responses:
       200: {text: The cluster's status., json: Cluster}
     problems: [unavailable]
+  - route: GET /hosts
+    id: listHosts
+    summary: List reserved hosts
+    text: Lists the host names of functions, including those of functions that have vanished or are ignored.
+    responses:
+      200: {text: "The hosts, in alphabetical order.", json: "[]ReservedHost"}
+    problems: [unavailable]
+  - route: DELETE /hosts/{host}
+    id: releaseHost
+    summary: Release a host
+    text: >-
+      Releases the host name of a function that has vanished, so that the edge serves its own routes under it. A name
+      that a workload still declares gets 409.
+    responses:
+      200: {text: The host that was released., json: ReservedHost}
+    problems: [conflict, unavailable, outcome-unknown]
   - route: GET /history
     id: getHistory
     summary: Get statistics

@@ -305,6 +305,13 @@ schemas:
       Bytes: The item's size in bytes.
       EndsAt: When the item expires.
 
+  ReservedHost:
+    go: queue/internal/httpapi.reservedHost
+    text: A host name under which the edge serves none of its own routes.
+    fields:
+      Host: The name or wildcard.
+      Function: The function that has or had it.
+      State: "`Claimed`, `Vanished`, or `Ignored` if another workload has the function's name."
   WorkerName:
     go: queue/internal/httpapi.workerName
     text: A function name that workers have registered.

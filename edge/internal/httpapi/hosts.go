@@ -1,0 +1,83 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// checkHostServesOwnRoutes reports whether the edge serves its own routes under the host name of a request that is
+// routed to no function. If not, it has responded. A front proxy may apply another login to each host name, or none.
+func (a *API) checkHostServesOwnRoutes(
+	w http.ResponseWriter, r *http.Request, identity *callerIdentity, info *RequestInfo,
+) bool {
+	if info.OnInternalListener || (identity.isEdgeHost && !a.RejectUnknownHosts) {
+		return true
+	}
+	name := function.NormalizeHost(r.Host)
+	// Anybody can have a name such as a.svc.example.com, which would pass for that of a Kubernetes Service.
+	mayBePublic := strings.Contains(name, ".svc.") && !strings.HasSuffix(name, ".local")
+	if identity.isEdgeHost && (!mayBePublic || slices.Contains(a.AccessRules.EdgeHostNames, name)) {
+		return true
+	}
+	if a.StrictOrigins && a.allowsHost(route.Route{}, name) { // SlimFaas/OwnHosts replaces EDGE_OWN_HOSTS
+		return true
+	}
+	refusal := validate.NotFound()
+	switch {
+	case a.RejectUnknownHosts:
+		refusal.Detail = "No function has this host name. Add it to a function's SlimFaas/Host, or to EDGE_OWN_HOSTS if " +
+			"it names SlimFaas itself (EDGE_REJECT_UNKNOWN_HOSTS is set)."
+	case a.ReservedHosts == nil:
+		return true
+	case !a.awaitReservedHosts(r.Context()):
+		if isMonitoringRoute(route.Parse(r.RequestURI).Family) {
+			return true
+		}
+		RefuseFunctionTableNotSynced(w)
+		return false
+	case a.ReservedHosts.Covers(name):
+		refusal.Detail = "The function with this host name has been removed, or is ignored because another has its " +
+			"name. Deploy it again, or release the host with `slimfaas hosts release`."
+	default:
+		return true
+	}
+	if a.FunctionTableSynced() {
+		Refuse(w, refusal)
+	} else {
+		RefuseFunctionTableNotSynced(w)
+	}
+	return false
+}
+
+// awaitReservedHosts reports whether the reserved hosts are known. They arrive at about the same time as the function
+// table, so it waits if only the table has.
+func (a *API) awaitReservedHosts(ctx context.Context) bool {
+	if a.ReservedHosts.IsLoaded() {
+		return true
+	}
+	defer a.functionTableWaiters.Add(-1)
+	if a.functionTableWaiters.Add(1) > maxFunctionTableWaiters || !a.FunctionTableSynced() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, functionTableWaitTimeout)
+	defer cancel()
+	select {
+	case <-a.ReservedHosts.Loaded():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// checkPreflightHost is checkHostServesOwnRoutes for a CORS preflight, which is handled before it is routed.
+func (a *API) checkPreflightHost(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	a.awaitFunctionTable(r)
+	identity := a.identifyCaller(r, info)
+	return a.functionForHost(r, identity, info) != "" || a.checkHostServesOwnRoutes(w, r, identity, info)
+}
