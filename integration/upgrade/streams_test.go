@@ -30,14 +30,20 @@ type mixedStack struct {
 // that commit is one without streams.
 func startWithoutStreams(t *testing.T, opts cluster.Options, oldProcesses ...string) mixedStack {
 	t.Helper()
+	return startWithoutFeature(t, "streams", `env:"STREAM_BYTES"`, opts, oldProcesses...)
+}
+
+// startWithoutFeature is startWithoutStreams for any feature. marker is a text in the queue programs that have it.
+func startWithoutFeature(t *testing.T, feature, marker string, opts cluster.Options, oldProcesses ...string) mixedStack {
+	t.Helper()
 	m := mixedStack{t: t, baseBinDir: os.Getenv("SLIMFAAS_BASE_BIN"), markerDir: t.TempDir()}
 	if m.baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
 	baseQueue, err := os.ReadFile(filepath.Join(m.baseBinDir, "queue"))
 	harness.Must(t, err)
-	if strings.Contains(string(baseQueue), `env:"STREAM_BYTES"`) {
-		t.Skip("the base commit already supports streams")
+	if strings.Contains(string(baseQueue), marker) {
+		t.Skip("the base commit already supports " + feature)
 	}
 	opts.Prelude = map[string]string{}
 	for _, program := range upgradeOrders[0] {
