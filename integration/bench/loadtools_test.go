@@ -4,6 +4,7 @@ package bench
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -101,6 +102,9 @@ var h2loadSuccess = regexp.MustCompile(
 // runH2load loads the target over HTTP/2 with 8 connections of 4 streams. Each request has its own path and query.
 func runH2load(t *testing.T, target *proxyTarget, row trafficRow, duration time.Duration) sample {
 	t.Helper()
+	duration = max(duration, time.Second) // h2load never exits if its time is up before the handshakes have finished
+	ctx, cancel := context.WithTimeout(t.Context(), duration+20*time.Second)
+	defer cancel()
 	var urls strings.Builder
 	for i := range distinctRequests {
 		fmt.Fprintf(&urls, "%s/items/%d?page=%d\n", target.url(row.path), i, i%10)
@@ -113,7 +117,7 @@ func runH2load(t *testing.T, target *proxyTarget, row trafficRow, duration time.
 	for _, field := range browserHeaders {
 		args = append(args, "-H", field)
 	}
-	output, err := exec.CommandContext(t.Context(), "h2load", args...).CombinedOutput()
+	output, err := exec.CommandContext(ctx, "h2load", args...).CombinedOutput()
 	match := h2loadSuccess.FindSubmatch(output)
 	if err != nil || match == nil {
 		t.Fatalf("requests to %s failed (%v):\n%s", target.url(row.path), err, output)
