@@ -173,6 +173,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.PathsStartWithVisibility, allRulesUnderstood = reader.pathRules()
 	if !allRulesUnderstood {
 		spec.DefaultVisibility = Private
+		spec.HasUnclearRules = true
 	}
 	spec.ProbeEarly = reader.boolean(AnnotationProbeEarly, true)
 	if text, ok := reader.text(AnnotationHealth); ok {

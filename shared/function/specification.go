@@ -30,6 +30,8 @@ type Specification struct {
 	// ReplicasStartAsSoonAsOneFunctionRetrieveARequest makes activity of any function count as activity of
 	// this one.
 	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
+	// HasUnclearRules means that DefaultVisibility is Private in place of an access rule that could not be read.
+	HasUnclearRules bool `json:"HasUnclearRules,omitempty"`
 	// DependsOn names the dependencies that must be ready before this function starts.
 	DependsOn       []string       `json:"DependsOn,omitempty"`
 	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`

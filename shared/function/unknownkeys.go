@@ -190,6 +190,7 @@ func (s *Specification) closeToExternalCallers() {
 		s.editTCPOptions(0).HasAllowFrom = true
 	}
 	s.DefaultVisibility = Private
+	s.HasUnclearRules = true
 	s.PathsStartWithVisibility = slices.DeleteFunc(s.PathsStartWithVisibility, func(r PathRule) bool {
 		return r.Visibility == Public
 	})

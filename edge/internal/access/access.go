@@ -52,6 +52,10 @@ type Request struct {
 	UserAgent string
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
+	// OnPort is true if it arrived on a function's port. If that is the port of a Kubernetes Service, ServiceHost is
+	// the Service's NAME.NAMESPACE.
+	OnPort      bool
+	ServiceHost string
 }
 
 // Caller describes the sender of a request and the permissions that its address grants.
@@ -75,6 +79,8 @@ type Caller struct {
 	// callers that present an operator's API key.
 	isOperator         bool
 	onInternalListener bool
+	// mayBeRelay is true on a function's port, unless the peer is configured as a proxy.
+	mayBeRelay bool
 }
 
 // Identify returns the caller of a request and its permissions.
@@ -91,13 +97,16 @@ func (r Rules) Identify(request Request) Caller {
 		caller.mayBeProxy = request.HasForwardingHeaders
 	}
 	caller.onInternalListener = request.OnInternalListener
+	caller.mayBeRelay = request.OnPort && !caller.ViaTrustedProxy && !r.hasProxyName(caller.Addr)
 	isLoopback := caller.Addr.IsLoopback()
-	hostIsTrusted := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
+	hostIsTrusted := (r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)) ||
+		isServiceHostOfProgram(request)
 	hasOperatorAddress := request.OnInternalListener && (isLoopback || anyPrefixContains(r.OperatorNetworks, caller.Addr))
 	caller.fromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
 		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
 	if caller.mayBeProxy && (isLoopback || r.hasProxyName(caller.Addr)) {
 		caller.fromWebPage = true // a replica has this address too, and must not lend its permissions
+		caller.mayBeRelay = false
 	}
 	if caller.fromWebPage || caller.mayBeProxy || !hostIsTrusted || !caller.Addr.IsValid() {
 		return caller
@@ -162,6 +171,13 @@ func isFromWebPage(r Request) bool {
 func (r Rules) isTrustedHost(host string) bool {
 	name := function.NormalizeHost(host)
 	return name == "" || strings.HasSuffix(name, ".localhost") || r.IsEdgeHost(host)
+}
+
+// isServiceHostOfProgram reports whether a client other than a browser addresses a Service as NAME.NAMESPACE. Such a
+// name may also be a registered domain, like backend.shop.
+func isServiceHostOfProgram(r Request) bool {
+	return r.ServiceHost != "" && function.NormalizeHost(r.Host) == r.ServiceHost &&
+		r.FetchSite == "" && r.Origin == "" && !IsBrowserWithoutOrigin(r)
 }
 
 // imitatesClusterName reports whether a request may come from a web page whose host name only looks like that

@@ -29,6 +29,7 @@ const (
 	// These are decided when their resource is known.
 
 	Connect          // connect to a function's TCP port
+	Relay            // pass X-Forwarded-For, -Proto and -Host on to a function, as a replica
 	ManageCall       // read the status of an async call, or cancel it
 	ReadResult       // read the stored response to an async call
 	ReportAnyMessage // report the result of a stream message, even if the stream is private
@@ -58,6 +59,7 @@ func (a Action) IsOpenToReplicas() bool { return a != 0 && a != LoadDashboard &&
 type Function interface {
 	Spec() *function.Specification
 	Trusts(netip.Addr) bool
+	TrustsRelay(netip.Addr) bool
 	AcceptsEventsFrom(netip.Addr) bool
 }
 

@@ -40,6 +40,8 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return Deny
 	case Call:
 		return decideCall(p, r)
+	case Relay:
+		return allowIf(p.relaysTo(r.Function))
 	case Connect: // the function's visibility does not matter
 		return allowIf((!p.ViaTrustedProxy && p.isInternalTo(r.Function)) || anyPrefixContains(r.AllowFrom, p.Addr))
 	case ManageCall, ReadResult:
@@ -96,8 +98,10 @@ func decideCall(p *Principal, r Resource) Decision {
 	switch {
 	case isPublic && !needsKey, p.isInternalTo(r.Function):
 		return Allow
-	case !isPublic:
+	case !isPublic && (!p.relaysTo(r.Function) || hasPrivateRule(spec, r.Path)):
 		return Deny
+	case !needsKey:
+		return Allow
 	case p.KeyHolder == "":
 		return DenyNoKey
 	case len(spec.KeyHolders) > 0 && !slices.Contains(spec.KeyHolders, p.KeyHolder):

@@ -59,7 +59,8 @@ func (r Rules) TCPPrincipal(peer netip.Addr, directory Directory) Principal {
 // MayGainPermissions reports whether the principal would have more permissions if its address turned out to be that
 // of a replica or job run that has just started.
 func (p *Principal) MayGainPermissions() bool {
-	return !p.isInternal && !p.fromWebPage && !p.ViaTrustedProxy
+	mayBeRelay := p.mayBeRelay && !p.Addr.IsLoopback()
+	return !p.isInternal && (!p.fromWebPage || mayBeRelay) && !p.ViaTrustedProxy
 }
 
 // isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.

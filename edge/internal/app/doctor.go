@@ -26,6 +26,7 @@ func (a *App) processStatus() *wire.ProcessStatus {
 		HasTrustedProxies: len(options.AccessRules.TrustedProxies)+len(options.ProxyNames) > 0,
 		ProxyNames:        a.proxyResolver.Status(), UntrustedProxy: a.api.UntrustedProxy(),
 	}
+	status.Access.RelayedPastRules = a.functions.FunctionsWithBypassedRules()
 	status.Wakers = a.functions.Wakers()
 	return status
 }

@@ -350,6 +350,7 @@ func newProxyCall(
 		LiftBodyLimit:        info.LiftBodyLimit,
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
 		ViaProxy:             info.Caller.ViaProxy(),
+		IsFromRelay:          info.IsFromRelay,
 		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
 		OnResponse:           sessionAffinity.responseHook(r, info),
 		IsInternalCaller:     info.Caller.May(access.SeeFailures),

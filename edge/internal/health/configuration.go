@@ -66,6 +66,7 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 func checkSecurity(in *Installation, _ time.Time) Check {
 	edges, unchecked := in.reporting(Edge)
 	check := Check{Summary: "API keys are configured, and data and workers are restricted", Unchecked: unchecked}
+	check.Issues = relayIssues(edges)
 	var exposed, local nameGroups[Kind]
 	var untrustedProxy string
 	for _, edge := range edges {

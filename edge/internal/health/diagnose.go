@@ -24,6 +24,7 @@ const (
 	NoAPIKeys           Kind = "no-api-keys"
 	NoTrustedProxy      Kind = "no-trusted-proxy"
 	UnresolvedProxy     Kind = "unresolved-proxy"
+	RelayBypassesRule   Kind = "relay-bypasses-rule"
 	KeepsWaking         Kind = "wake-loop"
 )
 

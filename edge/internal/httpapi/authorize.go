@@ -51,6 +51,9 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		if !checkPortGranted(w, f, info) {
 			return false
 		}
+		if info.Port != nil {
+			noteRelay(r, info, f)
+		}
 		if decision != access.Deny { // a call that only lacks a key counts as a call of its function
 			a.bindFunction(w, r, info, f)
 		}

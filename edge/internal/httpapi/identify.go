@@ -44,8 +44,11 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		}
 	}
 	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
+	isFromRelay := a.describePort(&request, info.portConn)
 	identity := &callerIdentity{inputs: inputs, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
-	a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
+	if !isFromRelay {
+		a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
+	}
 	if isCacheable && connCache != nil {
 		connCache.Store(identity)
 	}

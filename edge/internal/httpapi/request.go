@@ -27,6 +27,8 @@ type RequestInfo struct {
 	Function *replica.Function
 	// Port is set together with Function if the request arrived on one of the function's own ports.
 	Port *replica.Port
+	// IsFromRelay is true if the caller is a replica whose X-Forwarded-For, -Proto and -Host reach the function.
+	IsFromRelay bool
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
 	// Caller is the original client, after trusted proxies have been resolved.

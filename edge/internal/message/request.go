@@ -49,11 +49,20 @@ const hostHeaderName = "Host"
 func NewStoredRequest(
 	r *http.Request, path, query string, body []byte, routePrefix string, fromTrustedProxy bool,
 ) *wire.StoredRequest {
-	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
-	request := header.Request{
-		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: fromTrustedProxy,
-		Prefix: routePrefix,
-	}
+	return newStoredRequest(r, path, query, body, header.Request{Prefix: routePrefix, FromTrustedProxy: fromTrustedProxy})
+}
+
+// NewRelayedRequest is like NewStoredRequest, for a request that a trusted replica has sent to a function's port.
+func NewRelayedRequest(r *http.Request, path, query string, body []byte) *wire.StoredRequest {
+	return newStoredRequest(r, path, query, body, header.Request{Prefix: header.RootPrefix, FromRelay: true})
+}
+
+// newStoredRequest completes request from r, and converts it.
+func newStoredRequest(r *http.Request, path, query string, body []byte, request header.Request) *wire.StoredRequest {
+	request.PeerIP, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
+	request.Header = r.Header
+	request.Host = r.Host
+	request.IsTLS = r.TLS != nil
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {
 		fields.add(hostHeaderName, r.Host)

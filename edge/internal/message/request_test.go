@@ -80,6 +80,18 @@ func TestNewStoredRequestExtendsTrustedProxyHeaders(t *testing.T) {
 	}
 }
 
+func TestRelayedRequestKeepsClientAndScheme(t *testing.T) {
+	t.Parallel()
+	r := httptest.NewRequest(http.MethodGet, "http://backend/x", nil)
+	r.RemoteAddr = "10.1.1.1:1"
+	r.Header = http.Header{"X-Forwarded-For": {"198.51.100.1"}, "X-Forwarded-Proto": {"https"}, "X-Real-Ip": {"10.9.9.9"}}
+	got := headersOf(NewRelayedRequest(r, "/x", "", nil))
+	if got["X-Forwarded-For"][0] != "198.51.100.1, 10.1.1.1" || got["X-Forwarded-Proto"][0] != "https" ||
+		got["X-Real-Ip"] != nil {
+		t.Errorf("stored %v", got)
+	}
+}
+
 // newTestTransport returns a Transport with its own connection pool.
 func newTestTransport(t *testing.T) Transport {
 	t.Helper()

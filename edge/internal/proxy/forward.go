@@ -92,6 +92,8 @@ type Call struct {
 	KeepForwardedHeaders bool
 	// ViaProxy is set if several users may share the peer's connection, which therefore keeps no login.
 	ViaProxy bool
+	// IsFromRelay keeps three of the X-Forwarded-* headers; see header.Request.FromRelay.
+	IsFromRelay bool
 	// ResponseTruncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
 	ResponseTruncated *bool
 }
@@ -213,7 +215,7 @@ func (x *exchange) initHeaderRewriting(r *http.Request) {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
 	x.inboundHeaderInfo = header.Request{
 		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: x.KeepForwardedHeaders,
-		Prefix: x.Prefix,
+		FromRelay: x.IsFromRelay, Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
 	x.rewriter = header.LocationRewriter{

@@ -28,6 +28,7 @@ type Function struct {
 	snapshot          atomic.Pointer[functionSnapshot]
 	roundRobinCounter atomic.Uint32 // rotates among replicas that are equally loaded
 	lastWakeCall      atomic.Pointer[wakeCall]
+	lastBypass        atomic.Pointer[ruleBypass]
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

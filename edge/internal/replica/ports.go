@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -19,6 +20,8 @@ type Port struct {
 	ReplicaPort int  // 0 selects the replica's first port
 	TCP         bool // raw TCP instead of HTTP
 	ForService  bool // allocated for a Kubernetes Service, not requested with SlimFaas/Listen
+	// ServiceHost is NAME.NAMESPACE of that Service.
+	ServiceHost string
 	// AllowFrom lists the networks that a TCP port admits besides internal callers.
 	AllowFrom     []netip.Prefix
 	WakeOnData    bool // hold a TCP connection until its first byte before waking the function
@@ -54,6 +57,9 @@ func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specific
 			Number: int(grant.GetPort()), ReplicaPort: int(grant.GetReplicaPort()), TCP: grant.GetTcp(),
 			ForService: grant.GetService() != "", WakeOnData: grant.GetWakeOnData(),
 			ProxyProtocol: grant.GetProxyProtocol(), GrantedIn: rec.GetVersion(),
+		}
+		if name, _, _ := strings.Cut(grant.GetService(), ":"); name != "" {
+			port.ServiceHost = name + "." + rec.GetNamespace()
 		}
 		for _, text := range grant.GetAllowFrom() {
 			if network, err := netip.ParsePrefix(text); err == nil { // an invalid entry admits nobody

@@ -123,8 +123,13 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 
 // newStoredCall returns the request that the queue stores for an async call.
 func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wire.StoredRequest {
-	stored := message.NewStoredRequest(
-		r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
+	var stored *wire.StoredRequest
+	if info.IsFromRelay {
+		stored = message.NewRelayedRequest(r, info.Subpath, info.Query, body)
+	} else {
+		stored = message.NewStoredRequest(
+			r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
+	}
 	return message.WithEdgePort(stored, info.Port)
 }
 

@@ -23,6 +23,8 @@ type Request struct {
 	IsTLS bool
 	// FromTrustedProxy is set if the peer is a trusted proxy, whose X-Forwarded-* and Forwarded fields are kept.
 	FromTrustedProxy bool
+	// FromRelay is set if the peer is a trusted replica, of which only X-Forwarded-For, -Proto and -Host are kept.
+	FromRelay bool
 	// Prefix is the path under which the caller reached the function: /function/NAME, or / for the function's
 	// own host name. If it is empty, the edge adds nothing to X-Forwarded-Prefix.
 	Prefix string
@@ -55,10 +57,10 @@ func (r *Request) shouldForward(name string, connectionTokens []string) bool {
 }
 
 // yieldForwardedFields yields the X-Forwarded-* and Forwarded fields. Incoming values are kept only if they
-// come from a trusted proxy.
+// come from a trusted proxy or a relay.
 func (r *Request) yieldForwardedFields(yield func(name, value string)) {
-	var proxyHeader Header // nil unless the peer is a trusted proxy
-	if r.FromTrustedProxy {
+	var proxyHeader Header
+	if r.FromTrustedProxy || r.FromRelay {
 		proxyHeader = r.Header
 	}
 	if r.PeerIP != "" {
@@ -77,7 +79,9 @@ func (r *Request) yieldForwardedFields(yield func(name, value string)) {
 	if prefix := JoinPrefix(r.ProxyPrefix(), r.Prefix); prefix != "" {
 		yield("X-Forwarded-Prefix", prefix)
 	}
-	yieldOrDefault(proxyHeader, "Forwarded", "", yield)
+	if r.FromTrustedProxy {
+		yieldOrDefault(proxyHeader, "Forwarded", "", yield)
+	}
 }
 
 // yieldOrDefault yields the values of the named field in proxyHeader. If the field is absent, it yields
