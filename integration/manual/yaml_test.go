@@ -59,6 +59,7 @@ var (
 		{"SlimFaas/ExclusiveMaxWait:", "SlimFaas/ExclusiveGroup: gpu0"},
 		{"SlimFaas/StreamMaxAge:", "SlimFaas/SubscribeStream: orders"},
 		{"SlimFaas/StreamMaxLength:", "SlimFaas/SubscribeStream: orders"},
+		{"SlimFaas/TcpAllowFrom:", "SlimFaas/Listen: 5432/tcp"},
 	}
 )
 
