@@ -34,7 +34,9 @@ func startWithoutStreams(t *testing.T, opts cluster.Options, oldProcesses ...str
 }
 
 // startWithoutFeature is startWithoutStreams for any feature. marker is a text in the queue programs that have it.
-func startWithoutFeature(t *testing.T, feature, marker string, opts cluster.Options, oldProcesses ...string) mixedStack {
+func startWithoutFeature(
+	t *testing.T, feature, marker string, opts cluster.Options, oldProcesses ...string,
+) mixedStack {
 	t.Helper()
 	m := mixedStack{t: t, baseBinDir: os.Getenv("SLIMFAAS_BASE_BIN"), markerDir: t.TempDir()}
 	if m.baseBinDir == "" {
