@@ -16,215 +16,115 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const (
-	externalPeer  = "203.0.113.5:4000"
-	internalPeer  = "10.0.0.1:4000"  // the address of a replica
-	proxyPeer     = "192.0.2.1:4000" // the address of a trusted proxy
-	loopbackPeer  = "127.0.0.1:4000"
-	untrustedPeer = "10.0.0.9:4000" // the address of an untrusted function's replica
-)
-
-// fixture is an API with a few functions and stub handlers that record their calls.
-type fixture struct {
-	api       *httpapi.API
-	functions *replica.Set
-	// functionTableSynced is what the API's FunctionTableSynced returns. It also decides whether /ready
-	// succeeds.
-	functionTableSynced bool
-	wokenFunctions      []string
-	syncCalls           []string // function and path of each sync call
-}
-
-// newFixture returns an API with these functions:
-//   - fibonacci is public, has some private paths, and has a ready replica at internalPeer.
-//   - secret is private and has no replicas.
-//   - shady is untrusted and has a replica at untrustedPeer.
-//   - my.dotted has a dot in its name, which is not a namespace separator.
-func newFixture(t testing.TB) *fixture {
-	t.Helper()
-	fx := &fixture{functions: replica.NewSet(load.NewTracker()), functionTableSynced: true}
-	addFunction := fx.addFunction
-	ready := &wire.Replica{Name: "r", Host: "10.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}
-	addFunction("fibonacci", function.Specification{PathsStartWithVisibility: []function.PathRule{
-		{Path: "/compute", Visibility: function.Public}, {Path: "/private", Visibility: function.Private},
-		{Path: "/noprefix", Visibility: function.Public}, {Path: "/Admin", Visibility: function.Private},
-	}}, &wire.FunctionRecord{Namespace: "default", Wanted: 2, Kind: "Deployment", Replicas: []*wire.Replica{
-		ready, {Name: "s", Host: "10.0.0.2", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_STARTING},
-	}})
-	addFunction("secret", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
-		Kind: "StatefulSet", Namespace: "default",
-	})
-	addFunction("shady", function.Specification{DefaultTrust: function.Untrusted},
-		&wire.FunctionRecord{Replicas: []*wire.Replica{
-			{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
-		}})
-	addFunction("my.dotted", function.Specification{}, &wire.FunctionRecord{})
-	fx.api = httpapi.New(httpapi.Options{
-		Functions: fx.functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
-		MaxBodyBytes:        100,
-		Cors:                validate.NewCors("*"),
-		AccessRules:         access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
-		FunctionTableSynced: func() bool { return fx.functionTableSynced },
-	})
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
-		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Subpath)
-		_, _ = io.WriteString(w, "called")
-	})
-	fx.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
-		_, _ = io.WriteString(w, "cluster")
-	})
-	statusapi.Register(fx.api)
-	wakeapi.Register(fx.api, func(f *replica.Function) { fx.wokenFunctions = append(fx.wokenFunctions, f.Name()) },
-		func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo, wait time.Duration) {
-			_, _ = fmt.Fprint(w, info.Function.Name(), " ", wait)
-		})
-	statusapi.RegisterHealth(fx.api, func() error {
-		if !fx.functionTableSynced {
-			return io.EOF
-		}
-		return nil
-	}, http.NotFoundHandler())
-	return fx
-}
-
-// addFunction adds a function to the function table.
-func (f *fixture) addFunction(name string, spec function.Specification, rec *wire.FunctionRecord) {
-	rec.Name, rec.Version = name, &wire.Version{Epoch: 1, Seq: 1}
-	f.functions.Apply(rec, &spec)
-}
-
-// addWebhookFunction adds a function with its own host name, async paths and body limit.
-func (f *fixture) addWebhookFunction() {
-	f.addFunction("hooks", function.Specification{
-		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200},
-		MaxBodySize: 200,
-		AsyncExcept: []function.RequestFilter{
-			{Path: "hook/check"}, {Query: "validationToken"}, {Header: "Aeg-Event-Type", Value: "SubscriptionValidation"},
-		},
-	}, &wire.FunctionRecord{})
-}
-
-// doRequest serves a request from the address peer. Each header has the form "Name: value".
-func doRequest(h http.Handler, peer, method, target string, headers ...string) *httptest.ResponseRecorder {
-	raw := fmt.Sprintf("%s %s HTTP/1.1\r\nHost: e\r\n%s\r\n", method, target, strings.Join(append(headers, ""), "\r\n"))
-	r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(raw)))
-	if err != nil {
-		panic(err)
-	}
-	r.RemoteAddr = peer
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	return w
-}
-
 // No spelling of a private path makes it reachable for an external caller.
 func TestAccessByCallerAndPath(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.addFunction("remote", function.Specification{DefaultVisibility: function.Private},
+	fx := apitest.NewFixture(t)
+	fx.AddFunction("remote", function.Specification{DefaultVisibility: function.Private},
 		&wire.FunctionRecord{Namespace: "elsewhere"})
-	fx.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
+	fx.AddFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
 		Namespace: "elsewhere", TrustsOtherNamespaces: true,
 	})
-	public, internal := fx.api.PublicHandler(), fx.api.InternalHandler()
+	public, internal := fx.API.PublicHandler(), fx.API.InternalHandler()
 	for _, c := range []struct {
 		peer, method, target string
 		headers              []string
 		status               int
 	}{
-		{externalPeer, "GET", "/function/fibonacci/compute", nil, 200},
-		{externalPeer, "GET", "/function/fibonacci/noprefix", nil, 200},
-		{externalPeer, "GET", "/function/fibonacci/download", nil, 200},
-		{externalPeer, "GET", "/function/wrong/download", nil, 404},
-		{externalPeer, "TRACE", "/function/fibonacci/x", nil, 405},
-		{externalPeer, "GET", "/function/fibonacci.default/download", nil, 200},
-		{externalPeer, "GET", "/function/fibonacci.default/private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci.other/download", nil, 404},
-		{externalPeer, "GET", "/function/my.dotted/x", nil, 200},
-		{externalPeer, "GET", "/function/fibonacci/private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/private/deep", nil, 404},
-		{externalPeer, "GET", "/FUNCTION/fibonacci/PRIVATE", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci//private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/%2Fprivate", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/%70rivate", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/x/../private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/x/%2e%2e/private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/./private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/x%2f..%2fprivate", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/x\\..\\private", nil, 404},
-		{externalPeer, "GET", "/function/fibonacci/admin", nil, 404},
-		{externalPeer, "GET", "/function/secret", nil, 404},
-		{externalPeer, "GET", "http://other/function/secret/x", nil, 404},
-		{externalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 404},
-		{externalPeer, "GET", "/function/secret", []string{
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/compute", nil, 200},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/noprefix", nil, 200},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/download", nil, 200},
+		{apitest.ExternalPeer, "GET", "/function/wrong/download", nil, 404},
+		{apitest.ExternalPeer, "TRACE", "/function/fibonacci/x", nil, 405},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci.default/download", nil, 200},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci.default/private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci.other/download", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/my.dotted/x", nil, 200},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/private/deep", nil, 404},
+		{apitest.ExternalPeer, "GET", "/FUNCTION/fibonacci/PRIVATE", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci//private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/%2Fprivate", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/%70rivate", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/x/../private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/x/%2e%2e/private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/./private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/x%2f..%2fprivate", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/x\\..\\private", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/fibonacci/admin", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/secret", nil, 404},
+		{apitest.ExternalPeer, "GET", "http://other/function/secret/x", nil, 404},
+		{apitest.ExternalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 404},
+		{apitest.ExternalPeer, "GET", "/function/secret", []string{
 			"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1",
 		}, 404},
-		{internalPeer, "GET", "/function/secret", nil, 200},
-		{internalPeer, "GET", "/function/remote", nil, 404}, // private function of another namespace
-		{internalPeer, "GET", "/function/open", nil, 200},
+		{apitest.InternalPeer, "GET", "/function/secret", nil, 200},
+		{apitest.InternalPeer, "GET", "/function/remote", nil, 404}, // private function of another namespace
+		{apitest.InternalPeer, "GET", "/function/open", nil, 200},
 		// A browser that runs inside a replica is not internal.
-		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},
+		{apitest.InternalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},
 		// Over plain HTTP, such a browser is recognized only by its User-Agent.
-		{internalPeer, "GET", "/function/secret", []string{
+		{apitest.InternalPeer, "GET", "/function/secret", []string{
 			"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0",
 		}, 404},
 		{"[::ffff:10.0.0.1]:1", "GET", "/function/secret", nil, 200},
 		{"10.0.0.12:1", "GET", "/function/secret", nil, 404},
 		{"110.0.0.1:1", "GET", "/function/secret", nil, 404},
-		{untrustedPeer, "GET", "/function/secret", nil, 404},
-		{loopbackPeer, "GET", "/function/secret", nil, 404}, // not internal unless configured
-		{proxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 200},
-		{proxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1, 203.0.113.5"}, 404},
-		{proxyPeer, "GET", "/function/secret", nil, 404},
-		{externalPeer, "GET", "/cluster", nil, 404},
-		{internalPeer, "GET", "/cluster", nil, 404}, // not on the public listener
+		{apitest.UntrustedPeer, "GET", "/function/secret", nil, 404},
+		{apitest.LoopbackPeer, "GET", "/function/secret", nil, 404}, // not internal unless configured
+		{apitest.ProxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 200},
+		{apitest.ProxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1, 203.0.113.5"}, 404},
+		{apitest.ProxyPeer, "GET", "/function/secret", nil, 404},
+		{apitest.ExternalPeer, "GET", "/cluster", nil, 404},
+		{apitest.InternalPeer, "GET", "/cluster", nil, 404}, // not on the public listener
 	} {
-		if w := doRequest(public, c.peer, c.method, c.target, c.headers...); w.Code != c.status {
+		if w := apitest.DoRequest(public, c.peer, c.method, c.target, c.headers...); w.Code != c.status {
 			t.Errorf("%s %s %s %v: %d, want %d", c.peer, c.method, c.target, c.headers, w.Code, c.status)
 		} else if c.status >= 400 && !strings.HasPrefix(w.Header().Get("Content-Type"), "application/problem+json") {
 			t.Errorf("%s: %s", c.target, w.Header().Get("Content-Type"))
 		}
 	}
-	unknown := doRequest(public, externalPeer, "GET", "/function/wrong")
-	private := doRequest(public, externalPeer, "GET", "/function/secret")
+	unknown := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/function/wrong")
+	private := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/function/secret")
 	if unknown.Body.String() != private.Body.String() {
 		t.Error("a private function is distinguishable from an unknown one")
 	}
-	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200, untrustedPeer: 404} {
-		if w := doRequest(internal, peer, "GET", "/cluster"); w.Code != status {
+	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 404,
+		apitest.LoopbackPeer: 200, apitest.UntrustedPeer: 404} {
+		if w := apitest.DoRequest(internal, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
-	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 200, loopbackPeer: 200, untrustedPeer: 404} {
-		if w := doRequest(internal, peer, "GET", "/function/secret"); w.Code != status {
+	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 200,
+		apitest.LoopbackPeer: 200, apitest.UntrustedPeer: 404} {
+		if w := apitest.DoRequest(internal, peer, "GET", "/function/secret"); w.Code != status {
 			t.Errorf("/function/secret on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
-	fx.api.OperatorRoutesOnPublic, fx.api.AccessRules.OperatorsOnPublic = true, true
-	fx.api.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200} {
-		if w := doRequest(public, peer, "GET", "/cluster"); w.Code != status {
+	fx.API.OperatorRoutesOnPublic, fx.API.AccessRules.OperatorsOnPublic = true, true
+	fx.API.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 404,
+		apitest.LoopbackPeer: 200} {
+		if w := apitest.DoRequest(public, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the public listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-origin", "Origin: https://a"} {
 		for _, target := range []string{"/cluster", "/function/secret"} {
-			if w := doRequest(public, loopbackPeer, "GET", target, header); w.Code != 404 {
+			if w := apitest.DoRequest(public, apitest.LoopbackPeer, "GET", target, header); w.Code != 404 {
 				t.Errorf("%s for a page (%s): %d", target, header, w.Code)
 			}
 		}
@@ -235,12 +135,12 @@ func TestAccessByCallerAndPath(t *testing.T) {
 // permissions.
 func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	for name, c := range map[string]struct {
 		listener    http.Handler
 		wantSandbox bool
-	}{"internal": {fx.api.InternalHandler(), true}, "public": {fx.api.PublicHandler(), false}} {
-		w := doRequest(c.listener, loopbackPeer, "GET", "/function/fibonacci/compute")
+	}{"internal": {fx.API.InternalHandler(), true}, "public": {fx.API.PublicHandler(), false}} {
+		w := apitest.DoRequest(c.listener, apitest.LoopbackPeer, "GET", "/function/fibonacci/compute")
 		policy := w.Header().Get("Content-Security-Policy")
 		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.wantSandbox ||
 			strings.Contains(policy, "allow-same-origin") {
@@ -251,63 +151,65 @@ func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 
 func TestPathIsForwardedUnchanged(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
-	if len(fx.syncCalls) != 1 || fx.syncCalls[0] != "fibonacci /a//b/../c%2Fd/" {
-		t.Errorf("%q", fx.syncCalls)
+	fx := apitest.NewFixture(t)
+	apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
+	if len(fx.SyncCalls) != 1 || fx.SyncCalls[0] != "fibonacci /a//b/../c%2Fd/" {
+		t.Errorf("%q", fx.SyncCalls)
 	}
 }
 
 // As in SlimFaas for .NET, GET wakes a function too.
 func TestStatusAndWake(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	public := fx.api.PublicHandler()
-	w := doRequest(public, externalPeer, "GET", "/status-function/fibonacci")
+	fx := apitest.NewFixture(t)
+	public := fx.API.PublicHandler()
+	w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/status-function/fibonacci")
 	if want := `{"NumberReady":1,"NumberRequested":2,"PodType":"Deployment","Visibility":"Public","Name":"fibonacci"}`; w.Body.String() != want ||
 		w.Header().Get("Content-Type") != "application/json; charset=utf-8" {
 		t.Errorf("%s %s", w.Header().Get("Content-Type"), w.Body)
 	}
-	if w := doRequest(public, externalPeer, "GET", "/status-function/wrong"); w.Code != 404 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/status-function/wrong"); w.Code != 404 {
 		t.Errorf("unknown: %d", w.Code)
 	}
 	var all []map[string]any
-	w = doRequest(public, externalPeer, "GET", "/status-functions?level=detailed")
+	w = apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/status-functions?level=detailed")
 	if err := json.Unmarshal(w.Body.Bytes(), &all); err != nil || len(all) != 4 || all[2]["Name"] != "secret" ||
 		all[2]["Visibility"] != "Private" || all[2]["PodType"] != "StatefulSet" {
 		t.Errorf("%v %s", err, w.Body)
 	}
 	for _, method := range []string{"GET", "POST"} {
-		if w := doRequest(public, externalPeer, method, "/wake-function/fibonacci"); w.Code != 204 || w.Body.Len() != 0 {
+		if w := apitest.DoRequest(public, apitest.ExternalPeer, method, "/wake-function/fibonacci"); w.Code != 204 ||
+			w.Body.Len() != 0 {
 			t.Errorf("wake by %s: %d %s", method, w.Code, w.Body)
 		}
 	}
-	if w := doRequest(public, externalPeer, "POST",
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST",
 		"/wake-function/fibonacci?wait=30s"); w.Body.String() != "fibonacci 30s" {
 		t.Errorf("wake, and wait: %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(public, externalPeer, "POST", "/wake-function/fibonacci?wait=long"); w.Code != 400 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/wake-function/fibonacci?wait=long"); w.Code != 400 {
 		t.Errorf("invalid wait: %d", w.Code)
 	}
-	if w := doRequest(public, externalPeer, "POST", "/wake-function/wrong"); w.Code != 404 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/wake-function/wrong"); w.Code != 404 {
 		t.Errorf("waking the unknown: %d", w.Code)
 	}
-	if w := doRequest(public, externalPeer, "PUT", "/wake-function/fibonacci"); w.Code != 405 ||
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "PUT", "/wake-function/fibonacci"); w.Code != 405 ||
 		w.Header().Get("Allow") != "GET, POST" {
 		t.Errorf("wake by PUT: %d, Allow %q", w.Code, w.Header().Get("Allow"))
 	}
-	if w := doRequest(public, externalPeer, "POST", "/wake-functions"); w.Code != 204 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/wake-functions"); w.Code != 204 {
 		t.Errorf("waking all: %d", w.Code)
 	}
-	if len(fx.wokenFunctions) != 7 {
-		t.Errorf("woken %q", fx.wokenFunctions)
+	if len(fx.WokenFunctions) != 7 {
+		t.Errorf("woken %q", fx.WokenFunctions)
 	}
 	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBodyBytes: 1,
 		FunctionTableSynced: func() bool {
 			return true
 		}})
 	statusapi.Register(empty)
-	if w := doRequest(empty.PublicHandler(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
+	if w := apitest.DoRequest(empty.PublicHandler(), apitest.ExternalPeer, "GET",
+		"/status-functions"); w.Body.String() != "[]" {
 		t.Errorf("no functions: %s", w.Body)
 	}
 }
@@ -338,17 +240,18 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 		})
 		statusapi.RegisterHealth(api, func() error { return io.EOF }, http.NotFoundHandler())
 		startedAt := time.Now()
-		if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(startedAt) != 0 {
+		if w := apitest.DoRequest(api.PublicHandler(), apitest.ExternalPeer, "GET", "/ready"); w.Code != 503 ||
+			time.Since(startedAt) != 0 {
 			t.Errorf("/ready: %d after %v", w.Code, time.Since(startedAt))
 		}
-		if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/function/f/x"); w.Code != 200 ||
+		if w := apitest.DoRequest(api.PublicHandler(), apitest.ExternalPeer, "GET", "/function/f/x"); w.Code != 200 ||
 			time.Since(startedAt) != syncDelay {
 			t.Errorf("in time: %d after %v", w.Code, time.Since(startedAt))
 		}
 		tableSynced.Store(false)
 		syncDelay, startedAt = time.Minute, time.Now()
 		for _, wantWait := range []time.Duration{time.Second, 0} { // the wait ends 5 s after startup
-			if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/function/g/x"); w.Code != 503 ||
+			if w := apitest.DoRequest(api.PublicHandler(), apitest.ExternalPeer, "GET", "/function/g/x"); w.Code != 503 ||
 				time.Since(startedAt) != wantWait {
 				t.Errorf("too late: %d after %v", w.Code, time.Since(startedAt))
 			}
@@ -362,7 +265,7 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 
 func TestChunkedRequestClosesConnection(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	const chunked = "Transfer-Encoding: chunked"
 	for _, c := range []struct {
 		headers   []string
@@ -372,7 +275,7 @@ func TestChunkedRequestClosesConnection(t *testing.T) {
 		{[]string{"Content-Length: 4", chunked}, true},
 	} {
 		for _, target := range []string{"/function/fibonacci/x", "/nowhere", "/ready"} {
-			if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", target,
+			if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", target,
 				c.headers...); (w.Header().Get("Connection") == "close") != c.wantClose {
 				t.Errorf("%s with %q: Connection: %q", target, c.headers, w.Header().Get("Connection"))
 			}
@@ -382,22 +285,25 @@ func TestChunkedRequestClosesConnection(t *testing.T) {
 
 func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.functionTableSynced = false
-	public := fx.api.PublicHandler()
+	fx := apitest.NewFixture(t)
+	fx.FunctionTableSynced = false
+	public := fx.API.PublicHandler()
 	for _, target := range []string{"/function/wrong/x", "/wake-function/wrong", "/status-function/wrong"} {
-		if w := doRequest(public, externalPeer, "GET", target); w.Code != 503 || w.Header().Get("Retry-After") == "" {
+		if w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", target); w.Code != 503 ||
+			w.Header().Get("Retry-After") == "" {
 			t.Errorf("%s: got %d, want 503 with Retry-After", target, w.Code)
 		}
 	}
-	if w := doRequest(public, externalPeer, "GET", "/ready"); w.Code != 503 || w.Body.String() != "NOT_READY" {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/ready"); w.Code != 503 ||
+		w.Body.String() != "NOT_READY" {
 		t.Errorf("ready: %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(public, externalPeer, "GET", "/health"); w.Code != 200 || w.Body.String() != "OK" {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/health"); w.Code != 200 || w.Body.String() != "OK" {
 		t.Errorf("health: %d %s", w.Code, w.Body)
 	}
-	fx.functionTableSynced = true
-	if w := doRequest(public, externalPeer, "POST", "/READY"); w.Code != 200 || w.Body.String() != "READY" {
+	fx.FunctionTableSynced = true
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/READY"); w.Code != 200 ||
+		w.Body.String() != "READY" {
 		t.Errorf("ready: %d %s", w.Code, w.Body)
 	}
 }
@@ -406,10 +312,10 @@ func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 // and in place of its own errors.
 func TestPreflights(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.addFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		fx.syncCalls = append(fx.syncCalls, r.Method+" "+info.Subpath)
+	fx := apitest.NewFixture(t)
+	fx.AddFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
+	fx.API.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		fx.SyncCalls = append(fx.SyncCalls, r.Method+" "+info.Subpath)
 		if info.Subpath == "/speaks" {
 			w.Header().Set("Access-Control-Allow-Origin", "https://a")
 			w.Header().Set("Access-Control-Allow-Credentials", "true")
@@ -428,57 +334,62 @@ func TestPreflights(t *testing.T) {
 		{"/async-function/fibonacci/x", "204", "*", "", ""},
 		{"/cluster", "204", "", "", ""},
 	} {
-		fx.syncCalls = nil
-		w := doRequest(fx.api.PublicHandler(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
+		fx.SyncCalls = nil
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "OPTIONS", c.target, "Origin: https://a",
 			"Access-Control-Request-Method: PUT")
 		h := w.Header()
 		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin ||
 			h.Get("Access-Control-Allow-Credentials") != c.credentials ||
-			strings.Join(fx.syncCalls, ",") != c.called {
-			t.Errorf("%s: %d %v, called %q", c.target, w.Code, h, fx.syncCalls)
+			strings.Join(fx.SyncCalls, ",") != c.called {
+			t.Errorf("%s: %d %v, called %q", c.target, w.Code, h, fx.SyncCalls)
 		}
 		if w.Code == 204 &&
 			(w.Body.Len() > 0 || h.Get("X-Its") != "" || c.origin != "" && h.Get("Access-Control-Allow-Methods") != "PUT") {
 			t.Errorf("%s: %v %q", c.target, h, w.Body)
 		}
 	}
-	if w := doRequest(fx.api.PublicHandler(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "OPTIONS", "/function/keyed/x",
+		"Origin: https://a",
 		"Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" ||
-		len(fx.syncCalls) > 0 {
-		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, fx.syncCalls)
+		len(fx.SyncCalls) > 0 {
+		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, fx.SyncCalls)
 	}
 }
 
 func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.addWebhookFunction()
-	public := fx.api.PublicHandler()
-	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
+	fx := apitest.NewFixture(t)
+	fx.AddWebhookFunction()
+	public := fx.API.PublicHandler()
+	w := apitest.DoRequest(public, apitest.ExternalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT")
 	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" ||
 		w.Header().Get("Access-Control-Allow-Methods") != "PUT" {
 		t.Errorf("preflight: %d %v", w.Code, w.Header())
 	}
-	if w := doRequest(public, externalPeer, "GET", "/function/secret/x",
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "GET", "/function/secret/x",
 		"Origin: https://a"); w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Error("a browser cannot read our refusals")
 	}
-	if w := doRequest(public, externalPeer, "POST", "/function/fibonacci/x", "Content-Length: 101"); w.Code != 413 ||
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/function/fibonacci/x",
+		"Content-Length: 101"); w.Code != 413 ||
 		!strings.Contains(w.Body.String(), "100 bytes (EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the limit: %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 201"); w.Code != 413 ||
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/function/hooks/x",
+		"Content-Length: 201"); w.Code != 413 ||
 		!strings.Contains(w.Body.String(), "200 bytes (SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the function's limit: %d %s", w.Code, w.Body)
 	}
-	if len(fx.syncCalls) != 0 {
-		t.Errorf("a function was called: %q", fx.syncCalls)
+	if len(fx.SyncCalls) != 0 {
+		t.Errorf("a function was called: %q", fx.SyncCalls)
 	}
-	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 200"); w.Code != 200 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "POST", "/function/hooks/x",
+		"Content-Length: 200"); w.Code != 200 {
 		t.Errorf("the function's body limit does not override the edge's: %d", w.Code)
 	}
-	if w := doRequest(public, externalPeer, "OPTIONS", "/function/fibonacci/x", "Origin: https://a"); w.Code != 200 {
+	if w := apitest.DoRequest(public, apitest.ExternalPeer, "OPTIONS", "/function/fibonacci/x",
+		"Origin: https://a"); w.Code != 200 {
 		t.Errorf("an OPTIONS request that is not a preflight must be forwarded: %d", w.Code)
 	}
 }
@@ -486,9 +397,9 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 // SlimFaas/AsyncPaths turns a request into an async call, but only if it uses the function's own host name.
 func TestAsyncPathsAreEnqueued(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.addWebhookFunction()
-	asyncapi.Register(fx.api, asyncapi.Routes{
+	fx := apitest.NewFixture(t)
+	fx.AddWebhookFunction()
+	asyncapi.Register(fx.API, asyncapi.Routes{
 		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
 			return "id", nil
 		},
@@ -516,7 +427,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		if w := doRequest(fx.api.PublicHandler(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
+		if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, c.method, c.target,
+			headers...); w.Code != c.status ||
 			w.Body.String() != c.body {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.body)
 		}
@@ -527,8 +439,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 // behavior.
 func TestRawRequests(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	srv := httptest.NewServer(fx.api.PublicHandler())
+	fx := apitest.NewFixture(t)
+	srv := httptest.NewServer(fx.API.PublicHandler())
 	defer srv.Close()
 	for _, c := range []struct {
 		request string
@@ -568,7 +480,7 @@ func TestRawRequests(t *testing.T) {
 // script request. That response therefore needs CORS headers too.
 func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 	t.Parallel()
-	w := doRequest(newFixture(t).api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/x")
+	w := apitest.DoRequest(apitest.NewFixture(t).API.PublicHandler(), apitest.ExternalPeer, "GET", "/function/fibonacci/x")
 	if w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
@@ -576,9 +488,9 @@ func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 
 func TestStatusRoutesSupportHEAD(t *testing.T) {
 	t.Parallel()
-	public := newFixture(t).api.PublicHandler()
+	public := apitest.NewFixture(t).API.PublicHandler()
 	for _, path := range []string{"/status-functions", "/status-function/fibonacci"} {
-		if w := doRequest(public, externalPeer, "HEAD", path); w.Code != http.StatusOK {
+		if w := apitest.DoRequest(public, apitest.ExternalPeer, "HEAD", path); w.Code != http.StatusOK {
 			t.Errorf("HEAD %s: %d", path, w.Code)
 		}
 	}

@@ -7,16 +7,17 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // readCounts returns the request counts of the function fibonacci, keyed by call kind and status class, and
 // those of all routes, keyed by method, endpoint and status class.
-func readCounts(t *testing.T, fx *fixture, requests *counters.Requests) (function, all map[string]uint64) {
+func readCounts(t *testing.T, fx *apitest.Fixture, requests *counters.Requests) (function, all map[string]uint64) {
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
-	f, _ := fx.functions.Get("fibonacci")
+	f, _ := fx.Functions.Get("fibonacci")
 	for kind, calls := range f.Calls.ByKind {
 		for _, stats := range calls.Stats() {
 			if stats.Count > 0 {
@@ -36,10 +37,10 @@ func readCounts(t *testing.T, fx *fixture, requests *counters.Requests) (functio
 
 func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t)
+	b := apitest.NewFixture(t)
 	requests := &counters.Requests{}
-	b.api.RequestCounters = requests
-	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	b.API.RequestCounters = requests
+	b.API.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		switch info.Subpath {
 		case "/compute/silent", "/compute/upgraded":
 		case "/compute/early":
@@ -55,11 +56,11 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	send := func(method, target string, header http.Header) {
 		defer func() { _ = recover() }() // handlers abort with a panic, which net/http would recover
 		r := httptest.NewRequest(method, target, nil)
-		r.RemoteAddr = externalPeer
+		r.RemoteAddr = apitest.ExternalPeer
 		for name, values := range header {
 			r.Header[name] = values
 		}
-		b.api.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
+		b.API.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
 	}
 	send("GET", "/function/fibonacci/compute/silent", nil)
 	send("GET", "/function/fibonacci/compute/early", nil)
@@ -94,12 +95,12 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 
 // BenchmarkRequest measures the API's overhead for a sync call, without a connection or a function.
 func BenchmarkRequest(b *testing.B) {
-	fx := newFixture(b)
-	fx.api.RequestCounters = &counters.Requests{}
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+	fx := apitest.NewFixture(b)
+	fx.API.RequestCounters = &counters.Requests{}
+	fx.API.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.WriteHeader(http.StatusNoContent)
 	})
-	api := fx.api.PublicHandler()
+	api := fx.API.PublicHandler()
 	b.ReportAllocs()
 	r := httptest.NewRequest("GET", "/function/fibonacci/compute/x", nil)
 	w := discardWriter{}

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -18,18 +19,18 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 		{"", false, false}, {"*", true, true}, {foreignOrigin, true, true}, {"http://other.example", false, true},
 	} {
 		for _, strict := range []bool{false, true} {
-			fx := newFixture(t)
+			fx := apitest.NewFixture(t)
 			switch {
 			case strict:
-				fx = newStrictFixture(t).fixture
-				fx.addAnnotatedFunction(t, "shop", function.AnnotationCorsAllowOrigin, c.corsAllowOrigin)
+				fx = newStrictFixture(t).Fixture
+				fx.AddAnnotatedFunction(t, "shop", function.AnnotationCorsAllowOrigin, c.corsAllowOrigin)
 			case c.corsAllowOrigin == "":
-				fx.api.CorsIsDefault = true
+				fx.API.CorsIsDefault = true
 			default:
-				fx.api.Cors = validate.NewCors(c.corsAllowOrigin)
+				fx.API.Cors = validate.NewCors(c.corsAllowOrigin)
 			}
-			fx.registerDataRoutes(true, nil)
-			h := fx.api.PublicHandler()
+			fx.RegisterDataRoutes(true, nil)
+			h := fx.API.PublicHandler()
 			check := func(allowed bool, peer, method string, headers ...string) {
 				t.Helper()
 				r := localRequest("localhost", method+" /data/sets/a", headers...)
@@ -41,17 +42,17 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 						c.corsAllowOrigin, strict, method, headers, w.Code, w.Header(), allowed)
 				}
 			}
-			check(c.mayFetch, externalPeer, "GET", "Origin: "+foreignOrigin)
-			check(c.mayFetch, externalPeer, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
-			check(c.mayFetch, externalPeer, "POST", "Origin: "+foreignOrigin, navigationHeader)
-			check(c.corsAllowOrigin == "*", externalPeer, "POST", "Origin: null")
-			check(c.mayLoadImage, externalPeer, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
-			check(true, externalPeer, "POST")
-			check(true, externalPeer, "GET", "Sec-Fetch-Site: cross-site", navigationHeader)
-			check(true, externalPeer, "POST", "Origin: http://localhost")
-			check(true, externalPeer, "POST", "Origin: https://proxied.example", "Sec-Fetch-Site: same-origin")
+			check(c.mayFetch, apitest.ExternalPeer, "GET", "Origin: "+foreignOrigin)
+			check(c.mayFetch, apitest.ExternalPeer, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
+			check(c.mayFetch, apitest.ExternalPeer, "POST", "Origin: "+foreignOrigin, navigationHeader)
+			check(c.corsAllowOrigin == "*", apitest.ExternalPeer, "POST", "Origin: null")
+			check(c.mayLoadImage, apitest.ExternalPeer, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
+			check(true, apitest.ExternalPeer, "POST")
+			check(true, apitest.ExternalPeer, "GET", "Sec-Fetch-Site: cross-site", navigationHeader)
+			check(true, apitest.ExternalPeer, "POST", "Origin: http://localhost")
+			check(true, apitest.ExternalPeer, "POST", "Origin: https://proxied.example", "Sec-Fetch-Site: same-origin")
 			if !strict {
-				check(true, proxyPeer, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
+				check(true, apitest.ProxyPeer, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
 			}
 			if w := sendPreflight(h, "localhost", "DELETE /data/sets/a"); hasCORSHeaders(w) != c.mayFetch {
 				t.Errorf("%q, strict %v: preflight: got %v", c.corsAllowOrigin, strict, w.Header())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -21,7 +22,7 @@ const navigationHeader = "Sec-Fetch-Mode: navigate"
 func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 	t.Parallel()
 	const browserAccept = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	for name, c := range map[string]struct {
 		method  string
 		headers []string
@@ -39,7 +40,7 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 			"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2",
 		}, false},
 	} {
-		w := doRequest(fx.api.PublicHandler(), externalPeer, c.method, "/function/nothing/", c.headers...)
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, c.method, "/function/nothing/", c.headers...)
 		want := problem.ContentType
 		if c.page {
 			want = "text/html; charset=utf-8"
@@ -56,14 +57,14 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 
 func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+	fx := apitest.NewFixture(t)
+	fx.API.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		problem.Write(w, problem.Problem{
 			Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second,
 		})
 	})
-	w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/", navigationHeader)
+	w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/function/fibonacci/", navigationHeader)
 	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
 		w.Header().Get("Cache-Control") != "no-store" || w.Header().Get("Refresh") != "" {
 		t.Errorf("got %d %v", w.Code, w.Header())
@@ -78,14 +79,14 @@ func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 	t.Parallel()
 	const problemJSON = `{"type":"urn:slimfaas:invalid","title":"Malformed","status":400,"detail":"limit is a number"}`
-	fx := newFixture(t)
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+	fx := apitest.NewFixture(t)
+	fx.API.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.Header().Set("Content-Type", problem.ContentType)
 		w.WriteHeader(http.StatusBadRequest)
 		_, _ = io.WriteString(w, problemJSON)
 	})
 	queueResponseBody := problemJSON
-	operatorapi.RegisterQueue(fx.api, operatorapi.QueueRoutes{
+	operatorapi.RegisterQueue(fx.API, operatorapi.QueueRoutes{
 		Log: slog.New(slog.DiscardHandler),
 		SendToLeader: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
 			return &wire.AskResponse{
@@ -93,20 +94,21 @@ func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 			}, nil
 		},
 	})
-	h := fx.api.InternalHandler()
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
+	h := fx.API.InternalHandler()
+	if w := apitest.DoRequest(h, apitest.LoopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
 		!strings.Contains(w.Body.String(), ">limit is a number</p>") {
 		t.Errorf("an error of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters"); w.Body.String() != problemJSON {
+	if w := apitest.DoRequest(h, apitest.LoopbackPeer, "GET", "/dead-letters"); w.Body.String() != problemJSON {
 		t.Errorf("an error of the queue for a program: got %s", w.Body)
 	}
 	queueResponseBody = `"Invalid id."`
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
+	if w := apitest.DoRequest(h, apitest.LoopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
 		!strings.Contains(w.Body.String(), ">Invalid id.</p>") {
 		t.Errorf("a JSON string of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigationHeader); w.Body.String() != problemJSON ||
+	if w := apitest.DoRequest(h, apitest.LoopbackPeer, "GET", "/function/fibonacci/",
+		navigationHeader); w.Body.String() != problemJSON ||
 		w.Header()["Vary"] != nil {
 		t.Errorf("an error of a function: got %v %s", w.Header(), w.Body)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 )
 
@@ -12,9 +13,9 @@ import (
 // workers' listener.
 func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	fx.addWebhookFunction()
-	workerListener := workerapi.Register(fx.api, workerapi.Routes{})
+	fx := apitest.NewFixture(t)
+	fx.AddWebhookFunction()
+	workerListener := workerapi.Register(fx.API, workerapi.Routes{})
 	for request, want := range map[string]string{
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
 		"GET /status-data-stream?kind=sets": "GET /data/sets",
@@ -23,8 +24,8 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 		"GET /status-logs-stream?source=a":  "/logs/{function}",
 	} {
 		method, target, _ := strings.Cut(request, " ")
-		for port, handler := range map[string]http.Handler{"public": fx.api.PublicHandler(), "WebSocket": workerListener} {
-			w := doRequest(handler, externalPeer, method, target)
+		for port, handler := range map[string]http.Handler{"public": fx.API.PublicHandler(), "WebSocket": workerListener} {
+			w := apitest.DoRequest(handler, apitest.ExternalPeer, method, target)
 			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" ||
 				!strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s on the %s port: %d %s %s, want 501 that names %q",
@@ -32,20 +33,22 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 			}
 		}
 	}
-	if w := doRequest(workerListener, externalPeer, "GET", "/function/fibonacci/"); w.Code != http.StatusNotFound {
+	if w := apitest.DoRequest(workerListener, apitest.ExternalPeer, "GET",
+		"/function/fibonacci/"); w.Code != http.StatusNotFound {
 		t.Errorf("a call on the port of WebSocket clients: %d %s", w.Code, w.Body)
 	}
-	if len(fx.syncCalls) > 0 {
-		t.Errorf("functions were called: %q", fx.syncCalls)
+	if len(fx.SyncCalls) > 0 {
+		t.Errorf("functions were called: %q", fx.SyncCalls)
 	}
 
 	// Under a function's own host name, all paths go to the function.
-	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET",
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET",
 		"http://hooks.example/data/sets"); w.Code != http.StatusOK ||
-		len(fx.syncCalls) != 1 || fx.syncCalls[0] != "hooks /data/sets" {
-		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, fx.syncCalls)
+		len(fx.SyncCalls) != 1 || fx.SyncCalls[0] != "hooks /data/sets" {
+		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, fx.SyncCalls)
 	}
-	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET",
+		"/database"); w.Code != http.StatusNotFound {
 		t.Errorf("unknown path: %d", w.Code)
 	}
 }

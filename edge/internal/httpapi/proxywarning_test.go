@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
@@ -20,12 +21,12 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 		peer, header string
 		wantWarning  bool
 	}{
-		{externalPeer, "X-Forwarded-For: 198.51.100.1", true},
-		{externalPeer, "X-Forwarded-Port: 443", true},
-		{externalPeer, "X-Real-IP: 198.51.100.1", true},
-		{externalPeer, "Forwarded: for=198.51.100.1", true},
-		{externalPeer, "X-Mine: 1", false},
-		{proxyPeer, "X-Forwarded-For: 198.51.100.1", false},
+		{apitest.ExternalPeer, "X-Forwarded-For: 198.51.100.1", true},
+		{apitest.ExternalPeer, "X-Forwarded-Port: 443", true},
+		{apitest.ExternalPeer, "X-Real-IP: 198.51.100.1", true},
+		{apitest.ExternalPeer, "Forwarded: for=198.51.100.1", true},
+		{apitest.ExternalPeer, "X-Mine: 1", false},
+		{apitest.ProxyPeer, "X-Forwarded-For: 198.51.100.1", false},
 	} {
 		var log bytes.Buffer
 		api := httpapi.New(httpapi.Options{
@@ -34,7 +35,7 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 			AccessRules: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		})
 		for range 3 {
-			doRequest(api.PublicHandler(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
+			apitest.DoRequest(api.PublicHandler(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
 		}
 		want := 0
 		if c.wantWarning {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -29,51 +30,34 @@ const (
 
 // newStrictFixture returns an API that is configured as under `slimfaas up`, without functions. Routes
 // whose handlers need more than a function table respond with 200.
-func newStrictFixture(t *testing.T) *asyncFixture {
+func newStrictFixture(t *testing.T) *apitest.AsyncFixture {
 	t.Helper()
-	fx := newAsyncFixture(t)
-	fx.functions = replica.NewSet(load.NewTracker())
-	fx.api.Functions, fx.api.StrictOrigins, fx.api.OperatorRoutesOnPublic = fx.functions, true, true
-	fx.api.AccessRules = access.Rules{
+	fx := apitest.NewAsyncFixture(t)
+	fx.Functions = replica.NewSet(load.NewTracker())
+	fx.API.Functions, fx.API.StrictOrigins, fx.API.OperatorRoutesOnPublic = fx.Functions, true, true
+	fx.API.AccessRules = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "test"})
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
-		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Subpath)
+	statusapi.RegisterHome(fx.API, &statusapi.Home{Version: "test"})
+	fx.API.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+		fx.SyncCalls = append(fx.SyncCalls, info.Function.Name()+" "+info.Subpath)
 		w.WriteHeader(http.StatusOK)
 	})
 	for _, family := range []route.Family{
 		route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.DashboardStream,
 	} {
-		fx.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+		fx.API.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 			_, _ = io.WriteString(w, "ok")
 		})
 	}
 	return fx
 }
 
-// addAnnotatedFunction adds a function that has the host name NAME.localhost and subscribes to the events NAME
-// and "all". annotations alternate between keys and values.
-func (f *fixture) addAnnotatedFunction(t *testing.T, name string, annotations ...string) {
-	t.Helper()
-	all := map[string]string{
-		function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all",
-	}
-	for i := 0; i < len(annotations); i += 2 {
-		all[annotations[i]] = annotations[i+1]
-	}
-	spec, problems := function.Parse(name, all)
-	if len(problems) > 0 {
-		t.Fatal(problems)
-	}
-	f.addFunction(name, spec, &wire.FunctionRecord{})
-}
-
 // localRequest makes a request from loopback. line is a method and a target, and headers are "Name: value".
 func localRequest(host, line string, headers ...string) *http.Request {
 	method, target, _ := strings.Cut(line, " ")
 	r := httptest.NewRequest(method, target, nil)
-	r.Host, r.RemoteAddr = host, loopbackPeer
+	r.Host, r.RemoteAddr = host, apitest.LoopbackPeer
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
 		r.Header.Add(name, value)
@@ -117,15 +101,15 @@ var multiFunctionRequestLines = []string{
 func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
-	fx.addAnnotatedFunction(t, "shop")
-	fx.storedCall = &wire.Call{Function: "shop"}
+	fx.AddAnnotatedFunction(t, "shop")
+	fx.StoredCall = &wire.Call{Function: "shop"}
 	lines := append(requestLinesFor("shop"), multiFunctionRequestLines...)
-	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws",
+	lines = append(lines, "GET /async-calls/"+apitest.CallID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws",
 		"GET /health",
 		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
 	listeners := map[string]http.Handler{
-		"public": fx.api.PublicHandler(), "internal": fx.api.InternalHandler(),
-		"workers": workerapi.Register(fx.api, workerapi.Routes{}),
+		"public": fx.API.PublicHandler(), "internal": fx.API.InternalHandler(),
+		"workers": workerapi.Register(fx.API, workerapi.Routes{}),
 	}
 	for listener, h := range listeners {
 		for _, line := range lines {
@@ -148,15 +132,16 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 func TestStrictRefusalsNameTheSettings(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
-	fx.addAnnotatedFunction(t, "shop")
-	host := wantProblem(t, "host", sendLocal(fx.api.PublicHandler(), foreignHost, "GET /function/shop/"),
+	fx.AddAnnotatedFunction(t, "shop")
+	host := apitest.WantProblem(t, "host", sendLocal(fx.API.PublicHandler(), foreignHost, "GET /function/shop/"),
 		http.StatusForbidden)
 	for _, want := range []string{foreignHost, "SlimFaas/Host", "EDGE_OWN_HOSTS", "EDGE_CORS_ALLOW_ORIGIN"} {
 		if !strings.Contains(fmt.Sprint(host["detail"]), want) {
 			t.Errorf("%q lacks %s", host["detail"], want)
 		}
 	}
-	origin := wantProblem(t, "origin", sendPreflight(fx.api.PublicHandler(), "localhost", "PUT /async-function/shop/"),
+	origin := apitest.WantProblem(t, "origin", sendPreflight(fx.API.PublicHandler(), "localhost",
+		"PUT /async-function/shop/"),
 		http.StatusForbidden)
 	if !strings.Contains(fmt.Sprint(origin["detail"]), "EDGE_CORS_ALLOW_ORIGIN") {
 		t.Errorf("%q lacks the setting", origin["detail"])
@@ -171,8 +156,8 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 			t.Helper()
 			for _, line := range lines {
 				for _, w := range []*httptest.ResponseRecorder{
-					sendLocal(fx.api.PublicHandler(), "localhost", line, "Origin: "+foreignOrigin),
-					sendPreflight(fx.api.PublicHandler(), "localhost", line),
+					sendLocal(fx.API.PublicHandler(), "localhost", line, "Origin: "+foreignOrigin),
+					sendPreflight(fx.API.PublicHandler(), "localhost", line),
 				} {
 					if got := w.Header().Get("Access-Control-Allow-Origin"); got != want {
 						t.Errorf("%s with %q allowed: Access-Control-Allow-Origin = %q, want %q", line, allowed, got, want)
@@ -180,12 +165,12 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 				}
 			}
 		}
-		fx.addAnnotatedFunction(t, "open", function.AnnotationCorsAllowOrigin, allowed)
-		fx.addFunction("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
+		fx.AddAnnotatedFunction(t, "open", function.AnnotationCorsAllowOrigin, allowed)
+		fx.AddFunction("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
 		check(append(multiFunctionRequestLines, "GET /function/worker/"), allowed)
 
-		fx.addAnnotatedFunction(t, "closed")
-		fx.addAnnotatedFunction(t, "picky", function.AnnotationCorsAllowOrigin, "http://other.example")
+		fx.AddAnnotatedFunction(t, "closed")
+		fx.AddAnnotatedFunction(t, "picky", function.AnnotationCorsAllowOrigin, "http://other.example")
 		check(requestLinesFor("open"), allowed)
 		check(requestLinesFor("closed"), "")
 		check(requestLinesFor("picky"), "")
@@ -206,35 +191,35 @@ func TestOwnHostsAnnotationAppliesToItsFunctionOnly(t *testing.T) {
 			}
 		}
 	}
-	public, internal := fx.api.PublicHandler(), fx.api.InternalHandler()
+	public, internal := fx.API.PublicHandler(), fx.API.InternalHandler()
 	// The function's wildcard host *.example matches foreignHost, but SlimFaas/OwnHosts takes precedence, so
 	// requests for that name reach the edge's own routes.
-	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
+	fx.AddAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
 		function.AnnotationDefaultVisibility, "Private")
 	check(public, true, "GET /status-functions", "GET /cluster", "POST /job/j", "GET /data/sets")
 	check(internal, true, "GET /live")
 
-	fx.addAnnotatedFunction(t, "closed")
+	fx.AddAnnotatedFunction(t, "closed")
 	check(public, true, append(requestLinesFor("open"), "GET /logs/open", "GET /dead-letters/open", "GET /health")...)
 	check(public, false, append(requestLinesFor("closed"), "GET /logs/closed", "GET /dead-letters/closed")...)
 	check(public, false,
 		append(multiFunctionRequestLines, "GET /cluster", "POST /job/j", "GET /data/sets",
 			"GET /dead-letters?function=closed")...)
 	check(internal, false, "GET /live", "GET /function/closed/")
-	if strings.Join(fx.syncCalls, "|") != "open /x" {
-		t.Errorf("functions got %q, want only the call of open", fx.syncCalls)
+	if strings.Join(fx.SyncCalls, "|") != "open /x" {
+		t.Errorf("functions got %q, want only the call of open", fx.SyncCalls)
 	}
 }
 
 func TestHostAndCORSAnnotationsCoverOnlyTheirFunctionsAsyncCalls(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
-	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
-	fx.addAnnotatedFunction(t, "closed")
-	h := fx.api.PublicHandler()
+	fx.AddAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
+	fx.AddAnnotatedFunction(t, "closed")
+	h := fx.API.PublicHandler()
 	for name, allowed := range map[string]bool{"open": true, "closed": false, "departed": false} {
-		fx.storedCall, fx.submittedOps = &wire.Call{Function: name}, nil
-		for _, line := range []string{"GET /async-calls/" + callID, "DELETE /async-calls/" + callID} {
+		fx.StoredCall, fx.SubmittedOps = &wire.Call{Function: name}, nil
+		for _, line := range []string{"GET /async-calls/" + apitest.CallID, "DELETE /async-calls/" + apitest.CallID} {
 			if w := sendLocal(h, foreignHost, line); (w.Code < 300) != allowed {
 				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
 			}
@@ -243,12 +228,12 @@ func TestHostAndCORSAnnotationsCoverOnlyTheirFunctionsAsyncCalls(t *testing.T) {
 				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
 			}
 		}
-		if cancelled := len(fx.submittedOps) > 0; cancelled != allowed {
+		if cancelled := len(fx.SubmittedOps) > 0; cancelled != allowed {
 			t.Errorf("call of %s: cancelled = %v", name, cancelled)
 		}
 	}
-	fx.storedCall = &wire.Call{Function: "closed"}
-	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID,
+	fx.StoredCall = &wire.Call{Function: "closed"}
+	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+apitest.CallID,
 		"Origin: http://localhost:1"); w.Code != http.StatusNoContent {
 		t.Errorf("a page of the edge's own origin: got %d %s", w.Code, w.Body)
 	}
@@ -258,7 +243,7 @@ func TestHostAndCORSAnnotationsCoverOnlyTheirFunctionsAsyncCalls(t *testing.T) {
 func TestEventLoopAdmissionChecksHostAndOrigin(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
-	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost)
+	fx.AddAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost)
 	cancelledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, c := range []struct {
@@ -271,7 +256,7 @@ func TestEventLoopAdmissionChecksHostAndOrigin(t *testing.T) {
 		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true},
 	} {
 		var info httpapi.RequestInfo
-		r := fx.api.AdmitSyncCall(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
+		r := fx.API.AdmitSyncCall(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
 		if (r != nil) != c.admitted {
 			t.Errorf("%s %v: admitted = %v, want %v", c.request.Host, c.request.Header, r != nil, c.admitted)
 		}
@@ -281,14 +266,14 @@ func TestEventLoopAdmissionChecksHostAndOrigin(t *testing.T) {
 func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
-	fx.addAnnotatedFunction(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
-	h := fx.api.PublicHandler()
+	fx.AddAnnotatedFunction(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
+	h := fx.API.PublicHandler()
 	for host, hint := range map[string]string{
 		"nope.localhost:30021": "slimfaas up", "acme.my-app.localhost": `SlimFaas/Host: "*.my-app.localhost"`,
 		"a.b.my-app.localhost": `"*.my-app.localhost"`,
 	} {
 		for _, line := range []string{"GET /", "POST /", "GET /?x=1", "GET /about"} {
-			p := wantProblem(t, host+" "+line, sendLocal(h, host, line), http.StatusNotFound)
+			p := apitest.WantProblem(t, host+" "+line, sendLocal(h, host, line), http.StatusNotFound)
 			if !strings.Contains(fmt.Sprint(p["detail"]), hint) {
 				t.Errorf("%s %s: %q lacks %q", host, line, p["detail"], hint)
 			}
@@ -304,7 +289,7 @@ func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 			t.Errorf("GET / at %s: got %d", host, w.Code)
 		}
 	}
-	fx.api.StrictOrigins = false
+	fx.API.StrictOrigins = false
 	if w := sendLocal(h, "nope.localhost", "GET /"); w.Code != http.StatusOK {
 		t.Errorf("GET / without StrictOrigins: got %d", w.Code)
 	}

@@ -1,9 +1,11 @@
-package httpapi_test
+package operatorapi_test
 
 import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 )
 
 func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
@@ -11,8 +13,8 @@ func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 	fx := newOperatorFixture(t)
 	for _, path := range []string{"/pause/fibonacci", "/keep-awake"} {
 		for _, method := range []string{"PUT", "DELETE"} {
-			public := doRequest(fx.api.PublicHandler(), externalPeer, method, path)
-			internal := doRequest(fx.api.InternalHandler(), externalPeer, method, path)
+			public := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, method, path)
+			internal := apitest.DoRequest(fx.API.InternalHandler(), apitest.ExternalPeer, method, path)
 			if public.Code != 404 || internal.Code < 400 || len(fx.scaleOps) > 0 {
 				t.Errorf("%s %s: %d and %d, stored %v", method, path, public.Code, internal.Code, fx.scaleOps)
 			}
@@ -23,7 +25,7 @@ func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t) // like older releases, the fake scaler ignores CheckPause
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "PUT", "/pause/fibonacci")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "PUT", "/pause/fibonacci")
 	if w.Code != 409 || !strings.Contains(w.Body.String(), "older release") || len(fx.scaleOps) > 0 {
 		t.Errorf("%d %s, stored %v", w.Code, w.Body, fx.scaleOps)
 	}
@@ -33,7 +35,8 @@ func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)
 	fx.stateAndAttemptsErr = errors.New("no leader")
-	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(),
+	if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/cluster"); !strings.Contains(w.Body.String(),
 		`"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

@@ -1,33 +1,16 @@
-package httpapi_test
+package dataapi_test
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/dataapi"
-	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// registerDataRoutes registers the /data routes with a fake queue. If queueErr is nil, the queue responds with "of:"
-// and the namespace of the request.
-func (f *fixture) registerDataRoutes(public bool, queueErr error) {
-	rule := quota.Rule{Percent: 100}
-	dataapi.Register(f.api, dataapi.Routes{
-		IsPublic: public, Log: slog.New(slog.DiscardHandler),
-		ValueBudget: message.NewBudget(10, 1<<20, rule), FileBudget: message.NewBudget(10, 1<<20, rule),
-		SendToQueue: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
-			return &wire.DataResponse{Answer: &wire.AskResponse{Status: 200, Body: []byte("of:" + r.GetNamespace())}}, queueErr
-		},
-	})
-}
 
 func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
@@ -46,10 +29,10 @@ func TestDataNamespaceByCaller(t *testing.T) {
 		peer, query, header          string
 		want                         string
 	}{
-		{peer: externalPeer, want: "404"},
-		{peer: externalPeer, keysConfigured: true, header: keyHeader, want: "404"},
-		{peer: externalPeer, query: "namespace=a", want: "404"},
-		{peer: untrustedPeer, want: "404"},
+		{peer: apitest.ExternalPeer, want: "404"},
+		{peer: apitest.ExternalPeer, keysConfigured: true, header: keyHeader, want: "404"},
+		{peer: apitest.ExternalPeer, query: "namespace=a", want: "404"},
+		{peer: apitest.UntrustedPeer, want: "404"},
 		{peer: peerInNamespaceA, want: "of:a"},
 		{peer: peerInNamespaceA, keysConfigured: true, want: "of:a"},
 		{peer: peerInNamespaceA, header: crossSiteHeader, want: "404"},
@@ -61,21 +44,22 @@ func TestDataNamespaceByCaller(t *testing.T) {
 		{peer: peerTrustingAll, want: "of:"},
 		{peer: peerOfOlderScaler, want: "503"},
 		{peer: peerInTwoNamespaces, want: "503"},
-		{peer: loopbackPeer, want: "of:"},
-		{peer: loopbackPeer, header: crossSiteHeader, want: "404"},
-		{peer: loopbackPeer, query: "namespace=a", want: "of:a"},
-		{peer: loopbackPeer, query: "namespace=home", want: "of:"},
-		{peer: loopbackPeer, query: "namespace=a%00b", want: "400"},
-		{dataIsPublic: true, peer: externalPeer, want: "of:"},
-		{dataIsPublic: true, peer: externalPeer, header: crossSiteHeader, want: "of:"},
-		{dataIsPublic: true, peer: externalPeer, query: "namespace=a", want: "404"},
-		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, want: "401"},
-		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, header: keyHeader, want: "of:"},
-		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, header: keyHeader, query: "namespace=a", want: "404"},
+		{peer: apitest.LoopbackPeer, want: "of:"},
+		{peer: apitest.LoopbackPeer, header: crossSiteHeader, want: "404"},
+		{peer: apitest.LoopbackPeer, query: "namespace=a", want: "of:a"},
+		{peer: apitest.LoopbackPeer, query: "namespace=home", want: "of:"},
+		{peer: apitest.LoopbackPeer, query: "namespace=a%00b", want: "400"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, want: "of:"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, header: crossSiteHeader, want: "of:"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, query: "namespace=a", want: "404"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, keysConfigured: true, want: "401"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, keysConfigured: true, header: keyHeader, want: "of:"},
+		{dataIsPublic: true, peer: apitest.ExternalPeer, keysConfigured: true, header: keyHeader, query: "namespace=a",
+			want: "404"},
 		{dataIsPublic: true, peer: peerInNamespaceA, keysConfigured: true, want: "of:"},
-		{dataIsPublic: true, peer: loopbackPeer, query: "namespace=a", want: "of:a"},
+		{dataIsPublic: true, peer: apitest.LoopbackPeer, query: "namespace=a", want: "of:a"},
 	} {
-		fx := newFixture(t)
+		fx := apitest.NewFixture(t)
 		for i, f := range []struct {
 			host   string
 			record *wire.FunctionRecord
@@ -88,15 +72,15 @@ func TestDataNamespaceByCaller(t *testing.T) {
 			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home"}},
 		} {
 			f.record.Replicas = []*wire.Replica{{Name: "r", Host: f.host, State: wire.ReplicaState_REPLICA_STATE_READY}}
-			fx.addFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
+			fx.AddFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
 		}
 		if c.keysConfigured {
-			fx.api.CallerKeys = loadKeys(t, "ci 0123456789abcdef0123\n")
+			fx.API.CallerKeys = apitest.LoadKeys(t, "ci 0123456789abcdef0123\n")
 		}
-		fx.registerDataRoutes(c.dataIsPublic, nil)
-		listener, peer := fx.api.PublicHandler(), strings.TrimSuffix(c.peer, ":4000")+":4000"
-		if c.peer == loopbackPeer {
-			listener = fx.api.InternalHandler()
+		fx.RegisterDataRoutes(c.dataIsPublic, nil)
+		listener, peer := fx.API.PublicHandler(), strings.TrimSuffix(c.peer, ":4000")+":4000"
+		if c.peer == apitest.LoopbackPeer {
+			listener = fx.API.InternalHandler()
 		}
 		for _, request := range []string{
 			"GET /data/sets", "GET /data/sets/a", "POST /data/sets", "POST /DATA/Sets/a/", "DELETE /data/sets/a",
@@ -104,7 +88,7 @@ func TestDataNamespaceByCaller(t *testing.T) {
 			"DELETE /data/hashsets/a", "GET /data/files", "POST /data/files", "GET /data/files/a", "DELETE /data/files/a",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			w := doRequest(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool {
+			w := apitest.DoRequest(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool {
 				return false
 			})...)
 			got := fmt.Sprint(w.Code)
@@ -129,9 +113,9 @@ func TestFailedDataWriteReportsOutcome(t *testing.T) {
 		queueclient.ErrLeaderTooOld:   {503, "none", "older release"},
 		queueclient.ErrFull:           {429, "none", "SlimData is busy"},
 	} {
-		fx := newFixture(t)
-		fx.registerDataRoutes(true, queueErr)
-		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/data/sets/a/incr")
+		fx := apitest.NewFixture(t)
+		fx.RegisterDataRoutes(true, queueErr)
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/data/sets/a/incr")
 		if body := w.Body.String(); w.Code != want.status || w.Header().Get("Outcome") != want.outcome ||
 			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.detail) {
 			t.Errorf("%v: %d %s", queueErr, w.Code, body)

@@ -1,4 +1,4 @@
-package httpapi_test
+package statusapi_test
 
 import (
 	"context"
@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 )
 
 type dashboardFixture struct {
-	*fixture
+	*apitest.Fixture
 	home *statusapi.Home
 }
 
@@ -20,7 +21,7 @@ type dashboardFixture struct {
 // ("whole") and a ping.
 func newDashboardFixture(t *testing.T) *dashboardFixture {
 	t.Helper()
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	home := &statusapi.Home{Version: "edge 1.2.3", Dashboard: &statusapi.Dashboard{
 		StreamEvents: func(_ context.Context, write func([]byte) error) error {
 			if err := write([]byte("event: whole\n\n")); err != nil {
@@ -30,35 +31,38 @@ func newDashboardFixture(t *testing.T) *dashboardFixture {
 		},
 		InternalAddr: func() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5001} },
 	}}
-	statusapi.RegisterHome(fx.api, home)
+	statusapi.RegisterHome(fx.API, home)
 	return &dashboardFixture{fx, home}
 }
 
 func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 	t.Parallel()
 	fx := newDashboardFixture(t)
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/live")
 	if w.Code != 200 || w.Header().Get("Content-Type") != "text/event-stream" ||
 		w.Body.String() != "event: whole\n\nevent: ping\n\n" || !w.Flushed {
 		t.Errorf("an operator gets %d %v %s", w.Code, w.Header(), w.Body)
 	}
-	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live?once"); w.Code != 200 ||
+	if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/live?once"); w.Code != 200 ||
 		w.Body.String() != "event: whole\n\n" {
 		t.Errorf("an operator who wants one message gets %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: same-origin",
+	if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/live",
+		"Sec-Fetch-Site: same-origin",
 		"Referer: http://e/"); w.Code != 200 {
 		t.Errorf("the page gets %d", w.Code)
 	}
 	for caller, w := range map[string]int{
-		"an external caller": doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/live").Code,
-		"a function":         doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/live").Code,
-		"a page of another site": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live",
+		"an external caller": apitest.DoRequest(fx.API.InternalHandler(), apitest.ExternalPeer, "GET", "/live").Code,
+		"a function":         apitest.DoRequest(fx.API.InternalHandler(), apitest.InternalPeer, "GET", "/live").Code,
+		"a page of another site": apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/live",
 			"Sec-Fetch-Site: cross-site").Code,
-		"a function's sandboxed page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live", "Origin: null",
+		"a function's sandboxed page": apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/live",
+			"Origin: null",
 			"Sec-Fetch-Site: cross-site").Code,
-		"a DNS rebinding page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "http://evil.example/live").Code,
-		"the public listener":  doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/live").Code,
+		"a DNS rebinding page": apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+			"http://evil.example/live").Code,
+		"the public listener": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/live").Code,
 	} {
 		if w != 404 {
 			t.Errorf("%s gets %d", caller, w)
@@ -69,7 +73,8 @@ func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 	t.Parallel()
 	fx := newDashboardFixture(t)
-	w := doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/", "Accept: text/html", "Sec-Fetch-Site: cross-site",
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.ExternalPeer, "GET", "/", "Accept: text/html",
+		"Sec-Fetch-Site: cross-site",
 		"Sec-Fetch-Mode: navigate")
 	page := w.Body.String()
 	if w.Code != 200 || !strings.Contains(page, `src="front/app.js"`) || strings.Contains(page, "fibonacci") ||
@@ -82,7 +87,7 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 	for _, path := range []string{
 		"/", "/front/app.js", "/front/worker.js", "/front/style.css", "/front/preact-htm.js", "/front/icon.svg",
 	} {
-		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path, "Accept: text/html")
+		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", path, "Accept: text/html")
 		policy := w.Header().Get("Content-Security-Policy")
 		for _, part := range []string{
 			"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
@@ -91,17 +96,17 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 				t.Errorf("%s: %d, and its policy is %q", path, w.Code, policy)
 			}
 		}
-		if revalidated := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path, "Accept: text/html",
+		if revalidated := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", path, "Accept: text/html",
 			"If-None-Match: "+w.Header().Get("Etag")); revalidated.Code != 304 {
 			t.Errorf("%s is sent again: %d", path, revalidated.Code)
 		}
 	}
 	for _, path := range []string{"/front/", "/front/nothing.js", "/front/../front.go", "/front/page/app.js"} {
-		if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path); w.Code != 404 {
+		if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", path); w.Code != 404 {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}
-	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/front/app.js"); w.Code != 404 {
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/front/app.js"); w.Code != 404 {
 		t.Errorf("the public listener has the page's files: %d", w.Code)
 	}
 }
@@ -111,20 +116,21 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 func TestPublicRootRedirectsLocalOperatorsToDashboard(t *testing.T) {
 	t.Parallel()
 	fx := newDashboardFixture(t)
-	if w := doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/",
+		"Accept: text/html"); w.Code != 200 ||
 		strings.Contains(w.Body.String(), "1.2.3") {
 		t.Errorf("without OperatorsOnPublic: %d %s", w.Code, w.Body)
 	}
-	fx.api.AccessRules = access.Rules{
+	fx.API.AccessRules = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	w := doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/", "Accept: text/html")
+	w := apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/", "Accept: text/html")
 	if w.Code != 307 || w.Header().Get("Location") != "http://e:5001/" {
 		t.Errorf("a person on this machine gets %d %v", w.Code, w.Header())
 	}
 	for _, w := range []string{
-		doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/").Body.String(), // not a browser
-		doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/", "Accept: text/html").Body.String(),
+		apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/").Body.String(), // not a browser
+		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/", "Accept: text/html").Body.String(),
 	} {
 		if !strings.Contains(w, "fibonacci") {
 			t.Errorf("got %s", w)

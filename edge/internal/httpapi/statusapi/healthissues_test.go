@@ -1,4 +1,4 @@
-package httpapi_test
+package statusapi_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 )
 
 func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
@@ -18,25 +19,31 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 	fx.home.FunctionSummaries = func() map[string]dashboard.FunctionSummary {
 		return map[string]dashboard.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
 	}
-	response := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/?troubles").Body.String()
+	response := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/?troubles").Body.String()
 	if !strings.Contains(response, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(response, `"Troubles":[{`) ||
 		!strings.Contains(response, `"SleepsAt":7,"DeadLetters":2`) {
 		t.Errorf("an operator gets %s", response)
 	}
 	fx.home.Diagnose = func(context.Context) []health.Check { return []health.Check{{Name: "security"}} }
 	const checksPath = "/?troubles&checks"
-	response = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", checksPath).Body.String()
+	response = apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", checksPath).Body.String()
 	if !strings.Contains(response, `"Checks":[{"Name":"security"`) {
 		t.Errorf("an operator who asks for the checks gets %s", response)
 	}
 	for caseName, body := range map[string]string{
-		"no ?troubles":        doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/").Body.String(),
-		"an external caller":  doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/?troubles").Body.String(),
-		"a function":          doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/?troubles").Body.String(),
-		"external, checks":    doRequest(fx.api.InternalHandler(), externalPeer, "GET", checksPath).Body.String(),
-		"function, checks":    doRequest(fx.api.InternalHandler(), internalPeer, "GET", checksPath).Body.String(),
-		"public, checks":      doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", checksPath).Body.String(),
-		"the public listener": doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/?troubles").Body.String(),
+		"no ?troubles": apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/").Body.String(),
+		"an external caller": apitest.DoRequest(fx.API.InternalHandler(), apitest.ExternalPeer, "GET",
+			"/?troubles").Body.String(),
+		"a function": apitest.DoRequest(fx.API.InternalHandler(), apitest.InternalPeer, "GET",
+			"/?troubles").Body.String(),
+		"external, checks": apitest.DoRequest(fx.API.InternalHandler(), apitest.ExternalPeer, "GET",
+			checksPath).Body.String(),
+		"function, checks": apitest.DoRequest(fx.API.InternalHandler(), apitest.InternalPeer, "GET",
+			checksPath).Body.String(),
+		"public, checks": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET",
+			checksPath).Body.String(),
+		"the public listener": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET",
+			"/?troubles").Body.String(),
 	} {
 		if strings.Contains(body, "Trouble") || strings.Contains(body, "SleepsAt") || strings.Contains(body, "Checks") ||
 			!strings.Contains(body, "fibonacci") {

@@ -1,4 +1,4 @@
-package httpapi_test
+package statusapi_test
 
 import (
 	"net/http/httptest"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 )
 
@@ -13,7 +14,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 	t.Parallel()
 	const gateway = "172.18.0.1:4000"
 	fx := newDashboardFixture(t)
-	fx.api.AccessRules = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	fx.API.AccessRules = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	for _, c := range []struct {
 		dashboardPort                   int
 		peer, host, forwarded, location string
@@ -25,7 +26,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 		{30031, gateway, "nas:30021", "", ""},
 		{30031, gateway, "localhost.example.com:30021", "", ""},
 		{30031, gateway, "127.0.0.1:30021", "203.0.113.5", ""},
-		{30031, externalPeer, "localhost:30021", "", ""},
+		{30031, apitest.ExternalPeer, "localhost:30021", "", ""},
 	} {
 		fx.home.PublishedPorts = published.Ports{5001: c.dashboardPort}
 		get := func(path string) *httptest.ResponseRecorder {
@@ -33,7 +34,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 			r.RemoteAddr, r.Host = c.peer, c.host
 			r.Header.Set("Accept", "text/html")
 			r.Header.Set("X-Forwarded-For", c.forwarded)
-			fx.api.PublicHandler().ServeHTTP(w, r)
+			fx.API.PublicHandler().ServeHTTP(w, r)
 			return w
 		}
 		if w := get("/"); w.Header().Get("Location") != c.location || (w.Code == 200) != (c.location == "") {

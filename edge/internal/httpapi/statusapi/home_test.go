@@ -1,10 +1,11 @@
-package httpapi_test
+package statusapi_test
 
 import (
 	"encoding/json"
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -12,9 +13,9 @@ import (
 
 func TestHomeListsFunctionsAndLinks(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "edge <1>"})
-	fx.functions.Apply(&wire.FunctionRecord{
+	fx := apitest.NewFixture(t)
+	statusapi.RegisterHome(fx.API, &statusapi.Home{Version: "edge <1>"})
+	fx.Functions.Apply(&wire.FunctionRecord{
 		Name: "mistaken", Version: &wire.Version{Epoch: 1, Seq: 1}, Problems: []string{"its <annotations>"},
 	}, &function.Specification{})
 	var home struct {
@@ -25,7 +26,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		}
 		Links []struct{ Path string }
 	}
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/", "Accept: */*")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/", "Accept: */*")
 	if err := json.Unmarshal(w.Body.Bytes(), &home); err != nil || w.Code != 200 {
 		t.Fatal(w.Code, err)
 	}
@@ -37,7 +38,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		states["secret"] != "Asleep" || states["mistaken"] != "Broken" {
 		t.Errorf("%s", w.Body)
 	}
-	w = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/", "Accept: text/html")
+	w = apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/", "Accept: text/html")
 	page := w.Body.String()
 	if !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") ||
 		!strings.Contains(page, "<td>fibonacci<td>Ready<td>1 of 2") ||
@@ -45,7 +46,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		t.Errorf("%v %s", w.Header(), page)
 	}
 	for _, accept := range []string{"*/*", "text/html"} {
-		w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/", "Accept: "+accept)
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/", "Accept: "+accept)
 		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") ||
 			strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") ||
 			strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
@@ -53,7 +54,8 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		}
 	}
 	for _, l := range home.Links {
-		if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
+		if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", l.Path); l.Path != "/metrics" &&
+			w.Code != 200 {
 			t.Errorf("the link %s leads to %d", l.Path, w.Code)
 		}
 	}
@@ -63,8 +65,8 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 // operators see everything.
 func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
-	statusapi.RegisterHome(fx.api, &statusapi.Home{Version: "edge"})
+	fx := apitest.NewFixture(t)
+	statusapi.RegisterHome(fx.API, &statusapi.Home{Version: "edge"})
 	private, err := function.Parse("vault", map[string]string{"SlimFaas/DefaultVisibility": "Private"})
 	if err != nil {
 		t.Fatal(err)
@@ -78,15 +80,15 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 			Name: name, Host: "10.0.3.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
 		})
 	}
-	fx.functions.Apply(record, &private)
+	fx.Functions.Apply(record, &private)
 	for peer, want := range map[string]struct {
 		status, home string
 	}{
-		externalPeer: {
+		apitest.ExternalPeer: {
 			`{"NumberReady":1,"NumberRequested":1,"PodType":"Deployment","Visibility":"Private","Name":"vault"}`,
 			`"Name":"vault","State":"Ready","Reason":""}`,
 		},
-		internalPeer: {
+		apitest.InternalPeer: {
 			`{"NumberReady":3,"NumberRequested":7,"PodType":"Deployment","Visibility":"Private","Name":"vault"}`,
 			`"Name":"vault","State":"Broken","Reason":"x: not a number"}`,
 		},
@@ -94,12 +96,13 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		for path, part := range map[string]string{
 			"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home,
 		} {
-			if w := doRequest(fx.api.PublicHandler(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
+			if w := apitest.DoRequest(fx.API.PublicHandler(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
 				t.Errorf("%s reads at %s: %s\nwant in it: %s", peer, path, w.Body, part)
 			}
 		}
-		if w := doRequest(fx.api.PublicHandler(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
-			"x: not a number") != (peer == internalPeer) {
+		if w := apitest.DoRequest(fx.API.PublicHandler(), peer, "GET", "/",
+			"Accept: text/html"); strings.Contains(w.Body.String(),
+			"x: not a number") != (peer == apitest.InternalPeer) {
 			t.Errorf("%s reads on the page: %s", peer, w.Body)
 		}
 	}

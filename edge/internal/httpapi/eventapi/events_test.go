@@ -1,4 +1,4 @@
-package httpapi_test
+package eventapi_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -18,7 +19,7 @@ import (
 // eventsFixture is an API with a fake publisher. The event "reload" has a public subscription, and "inside" a
 // private one.
 type eventsFixture struct {
-	*fixture
+	*apitest.Fixture
 	published    []*wire.StoredRequest
 	publishCalls int
 	publishErr   error
@@ -26,9 +27,9 @@ type eventsFixture struct {
 
 func newEventsFixture(t *testing.T) *eventsFixture {
 	t.Helper()
-	fx := &eventsFixture{fixture: newFixture(t)}
-	fx.api.MaxBodyBytes = 1 << 20
-	eventapi.Register(fx.api, eventapi.Routes{
+	fx := &eventsFixture{Fixture: apitest.NewFixture(t)}
+	fx.API.MaxBodyBytes = 1 << 20
+	eventapi.Register(fx.API, eventapi.Routes{
 		Publish: func(
 			_ context.Context, event string, publisher *access.Principal, _ bool, request *wire.StoredRequest, release func(),
 		) (<-chan []*wire.EventResult, bool, error) {
@@ -55,7 +56,8 @@ func TestPublishResponses(t *testing.T) {
 	fx := newEventsFixture(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		for _, target := range []string{"/publish-event/reload", "/publish-event/reload/a%2Fb/?x=1"} {
-			if w := doRequest(fx.api.PublicHandler(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
+			if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, method, target); w.Code != 204 ||
+				w.Body.Len() != 0 {
 				t.Errorf("%s %s: %d %s", method, target, w.Code, w.Body)
 			}
 		}
@@ -63,19 +65,23 @@ func TestPublishResponses(t *testing.T) {
 	if got := fx.published[1]; got.GetMethod() != "GET" || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=1" {
 		t.Errorf("published %v", got)
 	}
-	wantProblem(t, "unknown", doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/toto"), 404)
-	wantProblem(t, "event name in different letter case",
-		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/Reload"), 404)
-	wantProblem(t, "private event, external caller",
-		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
-	if w := doRequest(fx.api.PublicHandler(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
+	apitest.WantProblem(t, "unknown", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST",
+		"/publish-event/toto"), 404)
+	apitest.WantProblem(t, "event name in different letter case",
+		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-event/Reload"), 404)
+	apitest.WantProblem(t, "private event, external caller",
+		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-event/inside",
+			"X-Forwarded-For: 10.0.0.1"), 404)
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.InternalPeer, "POST",
+		"/publish-event/inside"); w.Code != 204 {
 		t.Errorf("private, from inside: %d", w.Code)
 	}
 	for preference, want := range map[string]int{
 		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200,
 		"return=minimal": 204, "representation": 204,
 	} {
-		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-event/reload",
+			"Prefer: "+preference)
 		if w.Code != want {
 			t.Errorf("Prefer: %s: %d, want %d", preference, w.Code, want)
 		}
@@ -84,11 +90,11 @@ func TestPublishResponses(t *testing.T) {
 		}
 	}
 	r := httptest.NewRequest("POST", "/publish-event/reload", strings.NewReader(strings.Repeat("x", 1001)))
-	r.RemoteAddr = externalPeer
+	r.RemoteAddr = apitest.ExternalPeer
 	w := httptest.NewRecorder()
 	before := fx.publishCalls
-	fx.api.PublicHandler().ServeHTTP(w, r)
-	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
+	fx.API.PublicHandler().ServeHTTP(w, r)
+	if p := apitest.WantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
 		"(EDGE_EVENT_MAX_BODY_BYTES)") {
 		t.Errorf("the setting is not named: %v", p)
 	}
@@ -96,8 +102,9 @@ func TestPublishResponses(t *testing.T) {
 		t.Error("a body over the limit was published")
 	}
 	fx.publishErr = errors.New("stopping")
-	wantProblem(t, "stopping", doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload"), 503)
-	fx.functionTableSynced = false
-	wantProblem(t, "function table not synced",
-		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload"), 503)
+	apitest.WantProblem(t, "stopping", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST",
+		"/publish-event/reload"), 503)
+	fx.FunctionTableSynced = false
+	apitest.WantProblem(t, "function table not synced",
+		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-event/reload"), 503)
 }

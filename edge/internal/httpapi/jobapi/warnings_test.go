@@ -1,4 +1,4 @@
-package httpapi_test
+package jobapi_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,10 +16,10 @@ import (
 // There is no warning if the route honors the key, or forwards it to the function.
 func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 	t.Parallel()
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	queueStoresKeys := true
 	var lastPut *wire.JobPut
-	jobapi.Register(fx.api, jobapi.Routes{
+	jobapi.Register(fx.API, jobapi.Routes{
 		Log: slog.New(slog.DiscardHandler),
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}
@@ -31,12 +32,12 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 	})
 	send := func(method, path, body string, keys ...string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
-		r.Host, r.RemoteAddr, r.Header = "e", loopbackPeer, http.Header{"Content-Type": {"application/json"}}
+		r.Host, r.RemoteAddr, r.Header = "e", apitest.LoopbackPeer, http.Header{"Content-Type": {"application/json"}}
 		if len(keys) > 0 {
 			r.Header["Idempotency-Key"] = keys
 		}
 		w := httptest.NewRecorder()
-		fx.api.InternalHandler().ServeHTTP(w, r)
+		fx.API.InternalHandler().ServeHTTP(w, r)
 		return w
 	}
 	const schedule, id = `{"Schedule":"0 0 * * *"}`, "01890000-0000-7000-8000-000000000000"

@@ -1,4 +1,4 @@
-package httpapi_test
+package operatorapi_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -21,7 +22,7 @@ import (
 
 // operatorFixture is an API with a fake scaler and a fake queue.
 type operatorFixture struct {
-	*fixture
+	*apitest.Fixture
 	explain             func(name string) (*wire.ExplainResponse, error) // the fake scaler's response about a function
 	onRestart           func(*wire.ExplainResponse)                      // modifies the response to a restart
 	metricsRequest      *wire.ExplainRequest                             // the last metrics request sent to the scaler
@@ -40,16 +41,16 @@ type operatorFixture struct {
 // have 2 to 5 replicas.
 func newOperatorFixture(t *testing.T) *operatorFixture {
 	t.Helper()
-	fx := &operatorFixture{fixture: newFixture(t)}
-	fx.api.OperatorRoutesOnPublic = true
-	fx.api.MaxBodyBytes = 1 << 20
+	fx := &operatorFixture{Fixture: apitest.NewFixture(t)}
+	fx.API.OperatorRoutesOnPublic = true
+	fx.API.MaxBodyBytes = 1 << 20
 	fx.explain = func(name string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Found: name == "fibonacci", Json: []byte(`{"Function":"` + name + `"}`)}, nil
 	}
 	maxReplicas := 5
-	fx.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
+	fx.Functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
 		&function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
-	operatorapi.Register(fx.api, operatorapi.Routes{
+	operatorapi.Register(fx.API, operatorapi.Routes{
 		CollectClients: func(context.Context, string) (_, _ []*wire.Client) { return fx.wakers, fx.holders },
 		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
@@ -110,7 +111,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 			},
 		},
 	})
-	operatorapi.RegisterQueue(fx.api, operatorapi.QueueRoutes{
+	operatorapi.RegisterQueue(fx.API, operatorapi.QueueRoutes{
 		FlushStats: func(context.Context) {}, Log: slog.New(slog.DiscardHandler),
 		SendToLeader: func(_ context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 			fx.queueRequest = r
@@ -124,7 +125,7 @@ func (f *operatorFixture) putScale(peer, name, body string) *httptest.ResponseRe
 	r := httptest.NewRequest("PUT", "/scale/"+name, strings.NewReader(body))
 	r.RemoteAddr, r.Host = peer, "e"
 	w := httptest.NewRecorder()
-	f.api.InternalHandler().ServeHTTP(w, r)
+	f.API.InternalHandler().ServeHTTP(w, r)
 	return w
 }
 
@@ -133,18 +134,19 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 	fx := newOperatorFixture(t)
 	for _, c := range []struct{ method, target string }{
 		{"GET", "/explain/fibonacci"}, {"GET", "/cluster"}, {"GET", "/dead-letters/fibonacci"},
-		{"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + callID},
+		{"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + apitest.CallID},
 		{"GET", "/async-calls"}, {"DELETE", "/async-calls?function=fibonacci"},
-		{"GET", "/async-calls/" + callID + "/details"},
+		{"GET", "/async-calls/" + apitest.CallID + "/details"},
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
 		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
-		wantProblem(t, c.target+" from outside", doRequest(fx.api.PublicHandler(), externalPeer, c.method, c.target), 404)
-		if got := doRequest(fx.api.InternalHandler(), loopbackPeer, c.method, c.target); got.Code != 200 {
+		apitest.WantProblem(t, c.target+" from outside", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer,
+			c.method, c.target), 404)
+		if got := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, c.method, c.target); got.Code != 200 {
 			t.Errorf("%s %s from inside: %d", c.method, c.target, got.Code)
 		}
 	}
-	wantProblem(t, "scale from outside", fx.putScale(externalPeer, "fibonacci", `{"Replicas":1}`), 404)
+	apitest.WantProblem(t, "scale from outside", fx.putScale(apitest.ExternalPeer, "fibonacci", `{"Replicas":1}`), 404)
 	if len(fx.scaleOps) != 0 {
 		t.Error("an external caller scaled a function")
 	}
@@ -158,8 +160,8 @@ func TestDebug(t *testing.T) {
 	eval := func(body string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/debug/promql/eval", strings.NewReader(body))
-		r.RemoteAddr, r.Host = loopbackPeer, "e"
-		fx.api.InternalHandler().ServeHTTP(w, r)
+		r.RemoteAddr, r.Host = apitest.LoopbackPeer, "e"
+		fx.API.InternalHandler().ServeHTTP(w, r)
 		return w
 	}
 	if w := eval(`{"query":"sum(foo)","nowUnixSeconds":160,"deployment":"fibonacci"}`); w.Code != 200 ||
@@ -180,15 +182,17 @@ func TestDebug(t *testing.T) {
 		}
 	}
 	fx.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
-	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 ||
+	if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/debug/store"); w.Code != 200 ||
 		w.Body.String() != `{"seriesCount":0}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "unknown path", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/other"), 404)
-	wantProblem(t, "an external caller", doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/debug/store"), 404)
+	apitest.WantProblem(t, "unknown path", apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/debug/other"), 404)
+	apitest.WantProblem(t, "an external caller", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET",
+		"/debug/store"), 404)
 	fx.metricsResponse = &wire.ExplainResponse{}
-	wantProblem(t, "the scaler does not support the request",
-		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/store"), 503)
+	apitest.WantProblem(t, "the scaler does not support the request",
+		apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/debug/store"), 503)
 }
 
 // This test checks only the forwarding. The responses are tested with a real queue in the integration suite.
@@ -200,7 +204,7 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		"/dead-letters/long-gone/redrive":          "/dead-letters/{}/redrive long-gone ",
 		"/async-calls?function=fibonacci.default":  "/async-calls fibonacci function=fibonacci.default",
 	} {
-		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", target)
+		apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", target)
 		if got := fmt.Sprintf("%s %s %s", fx.queueRequest.GetRoute(), fx.queueRequest.GetFunction(),
 			fx.queueRequest.GetQuery()); got != want {
 			t.Errorf("%s: %q, want %q", target, got, want)
@@ -216,8 +220,8 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		{queueclient.ErrOutcomeUnknown, "DELETE", "outcome-unknown", "in part or in full"},
 	} {
 		fx.sendToLeaderErr = c.err
-		p := wantProblem(t, c.method,
-			doRequest(fx.api.InternalHandler(), loopbackPeer, c.method, "/dead-letters/fibonacci"), 503)
+		p := apitest.WantProblem(t, c.method,
+			apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, c.method, "/dead-letters/fibonacci"), 503)
 		if p["type"] != "urn:slimfaas:"+c.kind || !strings.Contains(fmt.Sprint(p["detail"]), c.detail) {
 			t.Errorf("%+v: %v", c, p)
 		}
@@ -227,48 +231,50 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 func TestExplain(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/fibonacci.default")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/explain/fibonacci.default")
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` ||
 		!strings.HasPrefix(w.Header().Get("Content-Type"), "application/json") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "unknown to the scaler",
-		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 404)
+	apitest.WantProblem(t, "unknown to the scaler",
+		apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/explain/wrong"), 404)
 
 	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	fx.functions.Apply(&wire.FunctionRecord{
+	fx.Functions.Apply(&wire.FunctionRecord{
 		Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why",
 	}, &function.Specification{})
-	p := wantProblem(t, "no scaler", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/broken"), 503)
+	p := apitest.WantProblem(t, "no scaler", apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/explain/broken"), 503)
 	localState, _ := p["Known"].(map[string]any)
 	if localState["Reason"] != "why" || localState["Problems"].([]any)[0] != "ReplicasMin: a number" ||
 		len(localState["Replicas"].([]any)) != 0 {
 		t.Errorf("known %v", localState)
 	}
-	p = wantProblem(t, "no scaler", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/fibonacci"), 503)
+	p = apitest.WantProblem(t, "no scaler", apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/explain/fibonacci"), 503)
 	replicas := p["Known"].(map[string]any)["Replicas"].([]any)
 	if first := replicas[0].(map[string]any); first["State"] != "Ready" || first["Usable"] != true ||
 		replicas[1].(map[string]any)["State"] != "Starting" {
 		t.Errorf("replicas %v", replicas)
 	}
-	wantProblem(t, "no scaler, unknown function",
-		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 404)
-	fx.functionTableSynced = false
-	wantProblem(t, "no scaler, function table not synced",
-		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 503)
+	apitest.WantProblem(t, "no scaler, unknown function",
+		apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/explain/wrong"), 404)
+	fx.FunctionTableSynced = false
+	apitest.WantProblem(t, "no scaler, function table not synced",
+		apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/explain/wrong"), 503)
 }
 
 func TestScale(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)
-	w := fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
+	w := fx.putScale(apitest.LoopbackPeer, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	if got := fx.scaleOps[0]; got.GetFunction() != "fibonacci" || got.GetReplicas() != 3 || got.GetForMs() != 120_000 {
 		t.Errorf("scaled %v", got)
 	}
-	fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":0}`)
+	fx.putScale(apitest.LoopbackPeer, "fibonacci", `{"Replicas":0}`)
 	if fx.scaleOps[1].GetForMs() != 60_000 {
 		t.Errorf("without ForSeconds: %v", fx.scaleOps[1])
 	}
@@ -279,21 +285,21 @@ func TestScale(t *testing.T) {
 		`{"Replcas":1}`, `{"Replicas":1,"Extra":1}`, `{"Replicas":1} {}`, `{"Replicas":1}x`,
 		`{"Replicas":1,` + strings.Repeat(" ", 5000) + `"ForSeconds":1}`,
 	} {
-		wantProblem(t, body[:min(len(body), 60)], fx.putScale(loopbackPeer, "fibonacci", body), 400)
+		apitest.WantProblem(t, body[:min(len(body), 60)], fx.putScale(apitest.LoopbackPeer, "fibonacci", body), 400)
 	}
-	wantProblem(t, "below ReplicasMin", fx.putScale(loopbackPeer, "limited", `{"Replicas":1}`), 400)
-	wantProblem(t, "above ReplicaMax", fx.putScale(loopbackPeer, "limited", `{"Replicas":6}`), 400)
-	wantProblem(t, "unknown", fx.putScale(loopbackPeer, "wrong", `{"Replicas":1}`), 404)
+	apitest.WantProblem(t, "below ReplicasMin", fx.putScale(apitest.LoopbackPeer, "limited", `{"Replicas":1}`), 400)
+	apitest.WantProblem(t, "above ReplicaMax", fx.putScale(apitest.LoopbackPeer, "limited", `{"Replicas":6}`), 400)
+	apitest.WantProblem(t, "unknown", fx.putScale(apitest.LoopbackPeer, "wrong", `{"Replicas":1}`), 404)
 	if len(fx.scaleOps) != 2 {
 		t.Errorf("got %d scale commands, want 2", len(fx.scaleOps))
 	}
 	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	if w := fx.putScale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 ||
+	if w := fx.putScale(apitest.LoopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 ||
 		!strings.Contains(w.Body.String(), `"Function":"limited"`) {
 		t.Errorf("recorded, but no scaler leads: %d %s", w.Code, w.Body)
 	}
 	fx.submitOpErr = errors.New("gone")
-	wantProblem(t, "queue unavailable", fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":1}`), 503)
+	apitest.WantProblem(t, "queue unavailable", fx.putScale(apitest.LoopbackPeer, "fibonacci", `{"Replicas":1}`), 503)
 }
 
 func TestCluster(t *testing.T) {
@@ -315,7 +321,7 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	getCluster := func() (cluster response) {
-		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster")
+		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/cluster")
 		if err := json.Unmarshal(w.Body.Bytes(), &cluster); err != nil || w.Code != 200 {
 			t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 		}
@@ -333,7 +339,8 @@ func TestCluster(t *testing.T) {
 		t.Errorf("without facts: %+v", cluster)
 	}
 	fx.fetchMembersErr = errors.New("nobody")
-	wantProblem(t, "no queue node reachable", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster"), 503)
+	apitest.WantProblem(t, "no queue node reachable", apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer,
+		"GET", "/cluster"), 503)
 }
 
 func TestCallDetails(t *testing.T) {
@@ -343,7 +350,8 @@ func TestCallDetails(t *testing.T) {
 		Method: "POST", Path: "/<b>", Query: "x=1", Body: []byte("<script>" + strings.Repeat("é", 40<<10)),
 		Headers: []*wire.Header{{Name: "Accept", Values: []string{"a", "b"}}, {Name: "Cookie", Values: []string{"secret"}}},
 	}
-	got := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/async-calls/"+callID+"/details")
+	got := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/async-calls/"+apitest.CallID+"/details")
 	type messageView struct {
 		Line, Body, Omitted string
 		Headers             []string
@@ -377,8 +385,8 @@ func TestCallDetails(t *testing.T) {
 		t.Error("a credential is shown")
 	}
 	fx.storedRequest = nil
-	if got := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET",
-		"/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
+	if got := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
+		"/async-calls/"+apitest.CallID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
 		t.Errorf("without a request: %s", got)
 	}
 
@@ -403,16 +411,17 @@ func TestRestartIsDelegatedToScaler(t *testing.T) {
 		"not a function": {"nope", nil, 404, "not-found"},
 	} {
 		fx.onRestart = c.scaler
-		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "POST", "/restart/"+c.function)
+		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "POST", "/restart/"+c.function)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.detail) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
-	if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
+	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}
 	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }
-	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "POST", "/restart/fibonacci"); w.Code != 503 {
+	if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "POST",
+		"/restart/fibonacci"); w.Code != 503 {
 		t.Errorf("without a leader: %d %s", w.Code, w.Body)
 	}
 }

@@ -1,10 +1,11 @@
-package httpapi_test
+package operatorapi_test
 
 import (
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,15 +16,15 @@ func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
 	record := &wire.FunctionRecord{
 		Name: "db", Version: &wire.Version{Epoch: 1, Seq: 2}, Wanted: 2, NoScaleDown: "its volumes would be deleted",
 	}
-	fx.functions.Apply(record, &function.Specification{})
+	fx.Functions.Apply(record, &function.Specification{})
 	for _, body := range []string{`{"Replicas":0}`, `{"Replicas":1}`} {
-		w := fx.putScale(loopbackPeer, "db", body)
+		w := fx.putScale(apitest.LoopbackPeer, "db", body)
 		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDown()) ||
 			len(fx.scaleOps) > 0 {
 			t.Errorf("%s: %d %s; stored %v", body, w.Code, w.Body, fx.scaleOps)
 		}
 	}
-	if w := fx.putScale(loopbackPeer, "db", `{"Replicas":3}`); w.Code != http.StatusOK {
+	if w := fx.putScale(apitest.LoopbackPeer, "db", `{"Replicas":3}`); w.Code != http.StatusOK {
 		t.Errorf("scaling up: %d %s", w.Code, w.Body)
 	}
 }
@@ -34,11 +35,11 @@ func TestExplainReportsWhyWorkloadIsNotAFunction(t *testing.T) {
 	fx.explain = func(string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Problem: "Rollout shop/web cannot be scaled"}, nil
 	}
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/web")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/explain/web")
 	if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "Rollout shop/web") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	w = doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/explain/web")
+	w = apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/explain/web")
 	if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "Rollout") {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}

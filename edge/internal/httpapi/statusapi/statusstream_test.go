@@ -1,4 +1,4 @@
-package httpapi_test
+package statusapi_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
@@ -19,24 +20,24 @@ import (
 // events received. It also checks that a second stream exceeds the limit.
 func readStateEvents(
 	t *testing.T, peer string, queueLengths func(context.Context) (map[string]uint64, error),
-) (fx *fixture, events []string) {
+) (fx *apitest.Fixture, events []string) {
 	t.Helper()
-	fx = newFixture(t)
+	fx = apitest.NewFixture(t)
 	shutdown := make(chan struct{})
 	streamSlots := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
-	statusapi.RegisterStream(fx.api, statusapi.Stream{
+	statusapi.RegisterStream(fx.API, statusapi.Stream{
 		QueueLengths: queueLengths, StreamSlots: streamSlots, Shutdown: shutdown,
 	})
 	var secondClient sync.WaitGroup
 	secondClient.Go(func() {
 		defer close(shutdown)
 		<-time.After(2500 * time.Millisecond)
-		if w := doRequest(fx.api.PublicHandler(), peer, "GET",
+		if w := apitest.DoRequest(fx.API.PublicHandler(), peer, "GET",
 			"/status-functions-stream"); w.Code != http.StatusTooManyRequests {
 			t.Errorf("one stream too many: %d", w.Code)
 		}
 	})
-	w := doRequest(fx.api.PublicHandler(), peer, "GET", "/status-functions-stream?activity=false")
+	w := apitest.DoRequest(fx.API.PublicHandler(), peer, "GET", "/status-functions-stream?activity=false")
 	secondClient.Wait()
 	for event := range strings.SplitSeq(strings.TrimSuffix(w.Body.String(), "\n\n"), "\n\n") {
 		data, ok := strings.CutPrefix(event, "event: state\ndata: ")
@@ -55,7 +56,7 @@ func TestStatusStreamShowsQueuesAndPodsToInternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		requests := uint64(0)
-		_, events := readStateEvents(t, internalPeer, func(context.Context) (map[string]uint64, error) {
+		_, events := readStateEvents(t, apitest.InternalPeer, func(context.Context) (map[string]uint64, error) {
 			requests++
 			if requests == 3 {
 				return nil, io.EOF
@@ -80,11 +81,11 @@ func TestStatusStreamShowsQueuesAndPodsToInternalCallers(t *testing.T) {
 func TestStatusStreamShowsOnlyStatusListToExternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		fx, events := readStateEvents(t, externalPeer, func(context.Context) (map[string]uint64, error) {
+		fx, events := readStateEvents(t, apitest.ExternalPeer, func(context.Context) (map[string]uint64, error) {
 			t.Error("an external caller caused a request to the queue")
 			return nil, io.EOF
 		})
-		list := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/status-functions").Body.String()
+		list := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/status-functions").Body.String()
 		if want := `{"Functions":` + list + `,"Queues":[]}`; events[0] != want {
 			t.Errorf("%s, want %s", events[0], want)
 		}

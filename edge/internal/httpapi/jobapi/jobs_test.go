@@ -1,4 +1,4 @@
-package httpapi_test
+package jobapi_test
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -22,14 +23,14 @@ import (
 // caller is internal.
 func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 	t.Parallel()
-	keys := loadKeys(t, "ci the-key-of-the-ci\n")
+	keys := apitest.LoadKeys(t, "ci the-key-of-the-ci\n")
 	type jobRequest interface {
 		GetCallerKind() wire.CallerKind
 		GetNeighbor() *wire.JobNeighbor
 	}
 	var received jobRequest
 	captureAndFail := func(request jobRequest) error { received = request; return errors.New("enough") }
-	fx := newFixture(t)
+	fx := apitest.NewFixture(t)
 	send := func(h http.Handler, peer, method, path, body, header string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 		name, value, _ := strings.Cut(header, ": ")
@@ -38,7 +39,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w
 	}
-	jobapi.Register(fx.api, jobapi.Routes{
+	jobapi.Register(fx.API, jobapi.Routes{
 		Log: slog.New(slog.DiscardHandler),
 		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch change := changes[0].GetChange().(type) {
@@ -92,20 +93,20 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			kind               wire.CallerKind
 			wantNamespaceTrust *wire.JobNeighbor
 		}{
-			{externalPeer, "X: y", nil, kindExternal, nil}, {externalPeer, keyHeader, keys, kindWithKey, nil},
-			{internalPeer, crossSiteHeader, nil, kindExternal, nil},
-			{internalPeer, "X: y", nil, kindInternal, &wire.JobNeighbor{
+			{apitest.ExternalPeer, "X: y", nil, kindExternal, nil}, {apitest.ExternalPeer, keyHeader, keys, kindWithKey, nil},
+			{apitest.InternalPeer, crossSiteHeader, nil, kindExternal, nil},
+			{apitest.InternalPeer, "X: y", nil, kindInternal, &wire.JobNeighbor{
 				Namespaces: []string{"default"}, Elsewhere: kindExternal,
 			}},
-			{internalPeer, "X: y", keys, kindInternal, &wire.JobNeighbor{
+			{apitest.InternalPeer, "X: y", keys, kindInternal, &wire.JobNeighbor{
 				Namespaces: []string{"default"}, Elsewhere: kindExternal, LockedOut: route.requiresKey,
 			}},
-			{internalPeer, keyHeader, keys, kindInternal, &wire.JobNeighbor{
+			{apitest.InternalPeer, keyHeader, keys, kindInternal, &wire.JobNeighbor{
 				Namespaces: []string{"default"}, Elsewhere: kindWithKey,
 			}},
 		} {
-			received, fx.api.CallerKeys = nil, c.keys
-			w := send(fx.api.PublicHandler(), c.peer, route.method, route.path, route.body, c.header)
+			received, fx.API.CallerKeys = nil, c.keys
+			w := send(fx.API.PublicHandler(), c.peer, route.method, route.path, route.body, c.header)
 			if received == nil {
 				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s",
 					route.method, route.path, c.peer, c.header, w.Code, w.Body)
@@ -124,7 +125,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			}
 		}
 	}
-	send(fx.api.InternalHandler(), loopbackPeer, "GET", "/jobs/status", "", "X: y")
+	send(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/jobs/status", "", "X: y")
 	if received.GetCallerKind() != kindInternal || received.GetNeighbor() != nil {
 		t.Errorf("an operator: the queue was told %v", received)
 	}
@@ -135,11 +136,11 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		fx := newFixture(t)
+		fx := apitest.NewFixture(t)
 		seq := uint64(0)
 		setRun := func(name, address string, state wire.ReplicaState) {
 			seq++
-			fx.functions.Apply(&wire.FunctionRecord{
+			fx.Functions.Apply(&wire.FunctionRecord{
 				Name: "job/report", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: seq},
 				Replicas: []*wire.Replica{{Name: name, Host: address, State: state}},
 			}, &function.Specification{})
@@ -151,18 +152,19 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 		send := func(peer, path string, headers ...string) <-chan result {
 			results, startedAt := make(chan result, 1), time.Now()
 			go func() {
-				results <- result{doRequest(fx.api.PublicHandler(), peer, "GET", path, headers...).Code, time.Since(startedAt)}
+				results <- result{apitest.DoRequest(fx.API.PublicHandler(), peer, "GET", path, headers...).Code,
+					time.Since(startedAt)}
 			}()
 			return results
 		}
 		const runPeer = "10.0.0.77:1"
-		if got := <-send(externalPeer, "/function/secret"); got != (result{404, 0}) {
+		if got := <-send(apitest.ExternalPeer, "/function/secret"); got != (result{404, 0}) {
 			t.Errorf("an external caller waits although no run is starting: %v", got)
 		}
 		setRun("one", "", wire.ReplicaState_REPLICA_STATE_STARTING)
 		first := send(runPeer, "/function/secret")
 		unknown := send(runPeer, "/function/wrong")
-		external := send(externalPeer, "/function/secret")
+		external := send(apitest.ExternalPeer, "/function/secret")
 		time.Sleep(time.Second)
 		setRun("one", "10.0.0.77", wire.ReplicaState_REPLICA_STATE_READY)
 		for caseName, c := range map[string]struct {
@@ -180,7 +182,7 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 		setRun("another", "", wire.ReplicaState_REPLICA_STATE_STARTING) // this run never gets an address
 		pending := map[string]<-chan result{}
 		for _, path := range []string{"/function/secret", "/function/wrong", "/function/fibonacci/private"} {
-			pending[path] = send(externalPeer, path)
+			pending[path] = send(apitest.ExternalPeer, path)
 		}
 		for path, results := range pending {
 			if got := <-results; got != (result{404, 5 * time.Second}) {
@@ -188,17 +190,18 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 			}
 		}
 		for peer, header := range map[string]string{
-			untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", runPeer: "Sec-Fetch-Site: cross-site",
+			apitest.UntrustedPeer: "X: y", apitest.ProxyPeer: "X-Forwarded-For: 203.0.113.5",
+			runPeer: "Sec-Fetch-Site: cross-site",
 		} {
 			if got := <-send(peer, "/function/secret", header); got != (result{404, 0}) {
 				t.Errorf("%s, which cannot be a starting run: %v", peer, got)
 			}
 		}
-		if got := <-send(externalPeer, "/function/fibonacci/compute"); got != (result{200, 0}) {
+		if got := <-send(apitest.ExternalPeer, "/function/fibonacci/compute"); got != (result{200, 0}) {
 			t.Errorf("what is public: %v", got)
 		}
 		time.Sleep(10 * time.Second)
-		if got := <-send(externalPeer, "/function/secret"); got != (result{404, 0}) {
+		if got := <-send(apitest.ExternalPeer, "/function/secret"); got != (result{404, 0}) {
 			t.Errorf("requests still wait for an address that never arrived: %v", got)
 		}
 	})

@@ -1,4 +1,4 @@
-package httpapi_test
+package streamapi_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -24,19 +25,19 @@ import (
 
 // streamFixture is an API whose queue records the last message, or fails with err.
 type streamFixture struct {
-	fixture
+	apitest.Fixture
 	published *wire.PublishMessage
 	response  *wire.StreamResponse // to any other request
 	err       error
 }
 
 func newStreamFixture() *streamFixture {
-	fx := &streamFixture{fixture: fixture{functions: replica.NewSet(load.NewTracker())}}
-	fx.api = httpapi.New(httpapi.Options{
-		Functions: fx.functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
+	fx := &streamFixture{Fixture: apitest.Fixture{Functions: replica.NewSet(load.NewTracker())}}
+	fx.API = httpapi.New(httpapi.Options{
+		Functions: fx.Functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
 		MaxBodyBytes: 100, FunctionTableSynced: func() bool { return true },
 	})
-	streamapi.Register(fx.api, &streamapi.Routes{
+	streamapi.Register(fx.API, &streamapi.Routes{
 		Publish: func(_ context.Context, m *wire.PublishMessage) (*wire.OpResult, error) {
 			fx.published = m
 			return &wire.OpResult{Code: wire.Code_CODE_OK, Id: []byte("id")}, fx.err
@@ -51,7 +52,7 @@ func newStreamFixture() *streamFixture {
 }
 
 func (f *streamFixture) addReplica(name, namespace, host string, trust function.Trust) {
-	f.addFunction(name, function.Specification{DefaultTrust: trust}, &wire.FunctionRecord{
+	f.AddFunction(name, function.Specification{DefaultTrust: trust}, &wire.FunctionRecord{
 		Namespace: namespace, OwnNamespace: "home",
 		Replicas: []*wire.Replica{{Name: "r", Host: host, Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}},
 	})
@@ -63,7 +64,8 @@ func TestPublisherIdentityAndCredentials(t *testing.T) {
 	// credentials says who gets them: "subscribers", the name of one namespace, or nobody.
 	expect := func(peer string, caller *wire.StreamCaller, credentials string, headers ...string) {
 		t.Helper()
-		w := doRequest(fx.api.PublicHandler(), peer, "POST", "/publish-stream/orders", append(headers, "Cookie: a=b")...)
+		w := apitest.DoRequest(fx.API.PublicHandler(), peer, "POST", "/publish-stream/orders", append(headers,
+			"Cookie: a=b")...)
 		var stored wire.StoredRequest
 		if w.Code != http.StatusAccepted || proto.Unmarshal(fx.published.GetPayload(), &stored) != nil {
 			t.Fatalf("%s: %d %s", peer, w.Code, w.Body)
@@ -79,18 +81,18 @@ func TestPublisherIdentityAndCredentials(t *testing.T) {
 	}
 	fx.addReplica("billing", "a", "10.1.0.1", function.Trusted)
 	fx.addReplica("plugin", "a", "10.1.0.2", function.Untrusted)
-	expect(externalPeer, &wire.StreamCaller{}, "a")
+	expect(apitest.ExternalPeer, &wire.StreamCaller{}, "a")
 
 	fx.addReplica("system", "home", "10.1.0.3", function.Trusted)
-	expect(externalPeer, &wire.StreamCaller{}, "")
-	expect(externalPeer, &wire.StreamCaller{}, "subscribers", "SlimFaas-Forward-Credentials: true")
+	expect(apitest.ExternalPeer, &wire.StreamCaller{}, "")
+	expect(apitest.ExternalPeer, &wire.StreamCaller{}, "subscribers", "SlimFaas-Forward-Credentials: true")
 	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a", Trusted: true}, "subscribers")
 	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers", "Sec-Fetch-Site: cross-site")
 	expect("10.1.0.2:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers")
 	expect("10.1.0.3:1", &wire.StreamCaller{InNamespace: true, Trusted: true}, "subscribers")
 
 	fx.addReplica("twin", "b", "10.1.0.1", function.Trusted)
-	if w := doRequest(fx.api.PublicHandler(), "10.1.0.1:1", "POST", "/publish-stream/orders"); w.Code != 503 {
+	if w := apitest.DoRequest(fx.API.PublicHandler(), "10.1.0.1:1", "POST", "/publish-stream/orders"); w.Code != 503 {
 		t.Errorf("an address in two namespaces: %d %s", w.Code, w.Body)
 	}
 }
@@ -110,7 +112,7 @@ func TestStreamErrorsOfTheQueue(t *testing.T) {
 		fx := newStreamFixture()
 		fx.err = c.err
 		for method, target := range map[string]string{"POST": "/publish-stream/orders", "DELETE": "/data/streams/orders"} {
-			w := doRequest(fx.api.InternalHandler(), loopbackPeer, method, target)
+			w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, method, target)
 			if w.Code != c.status || w.Header().Get("Outcome") != c.outcome || w.Header().Get("Retry-After") == "" ||
 				!strings.Contains(w.Body.String(), c.text) || !strings.Contains(w.Body.String(), `"EarliestMessageId":null`) {
 				t.Errorf("%s after %v: %d %v %s", method, c.err, w.Code, w.Header(), w.Body)
@@ -123,7 +125,7 @@ func TestHeadOfMessageBodyHasOnlyItsSize(t *testing.T) {
 	t.Parallel()
 	fx := newStreamFixture()
 	fx.response = &wire.StreamResponse{Answer: &wire.AskResponse{Status: 200, Body: []byte("first chunk")}, BodySize: 5000}
-	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "HEAD", "/data/streams/orders/messages/id/body")
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "HEAD", "/data/streams/orders/messages/id/body")
 	if w.Code != 200 || w.Header().Get("Content-Length") != "5000" || w.Body.Len() != 0 {
 		t.Errorf("%d %v %.100s", w.Code, w.Header(), w.Body)
 	}
