@@ -9,6 +9,7 @@ import (
 // An Action is something that a principal may or may not do. The zero value is denied to everyone.
 type Action uint8
 
+// The actions.
 const (
 	// Each route names one of these actions, and the request pipeline decides it before the handler runs.
 

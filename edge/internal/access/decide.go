@@ -144,7 +144,7 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 		return Allow
 	case subscription.Visibility != function.Public:
 		return Deny
-	case IsExplicitlyPrivate(r.Function.Spec(), r.Path):
+	case r.Function.Spec().IsExplicitlyPrivate(r.Path):
 		return DenyPrivatePath
 	}
 	return Allow
@@ -187,13 +187,4 @@ func maySee(p *Principal, action Action, f Function) bool {
 	default:
 		return false
 	}
-}
-
-// IsExplicitlyPrivate reports whether a Private rule of the function covers any interpretation of a raw path. Such a
-// rule also binds the external publishers of a public subscription, which the default visibility does not.
-func IsExplicitlyPrivate(spec *function.Specification, path string) bool {
-	rules := function.Specification{
-		DefaultVisibility: function.Public, PathsStartWithVisibility: spec.PathsStartWithVisibility,
-	}
-	return rules.PathVisibility(path) != function.Public
 }

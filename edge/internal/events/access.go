@@ -46,5 +46,5 @@ func (p *Publisher) SkippedCount() uint64 { return p.skippedCount.Load() }
 // hasBecomePrivate reports whether the event's path is now closed to its publisher. A rule can arrive while the
 // subscriber wakes or a retry waits, or reach a helper before the origin.
 func (d *delivery) hasBecomePrivate() bool {
-	return d.request.GetPublisher().GetExternal() && access.IsExplicitlyPrivate(d.fn.Spec(), d.request.GetPath())
+	return d.request.GetPublisher().GetExternal() && d.fn.Spec().IsExplicitlyPrivate(d.request.GetPath())
 }

@@ -63,7 +63,7 @@ func (s *Routes) awaitAddressForPrivatePath(r *http.Request, info *httpapi.Reque
 	}
 	if slices.ContainsFunc(functions.All(), func(f *replica.Function) bool {
 		_, isSubscribed := f.Spec().StreamSubscription(info.Name)
-		return isSubscribed && access.IsExplicitlyPrivate(f.Spec(), info.Subpath)
+		return isSubscribed && f.Spec().IsExplicitlyPrivate(info.Subpath)
 	}) {
 		s.api.AwaitAddress(r, info)
 	}
