@@ -3,10 +3,10 @@
 package reservedhosts
 
 import (
-	"strings"
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
