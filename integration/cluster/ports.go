@@ -61,8 +61,8 @@ func isPortFree(port int) bool {
 	return err == nil
 }
 
-// lockPorts locks up to count consecutive TCP ports, and stops at the first that is locked or in use. The lock of a port
-// is a UDP socket with the same number, which other processes see and which does not outlive this one.
+// lockPorts locks up to count consecutive TCP ports, and stops at the first that is locked or in use. The lock of a
+// port is a UDP socket with the same number, which other processes see and which does not outlive this one.
 func lockPorts(firstPort, count int) (locked int, unlock func()) {
 	var locks []*net.UDPConn
 	for ; locked < count; locked++ {

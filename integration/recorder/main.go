@@ -118,7 +118,7 @@ func (r *recorder) isFirstRequest(key string) bool {
 // awaitFile returns when the file exists, or at once if path is empty.
 func awaitFile(ctx context.Context, path string) {
 	for path != "" && ctx.Err() == nil {
-		if _, err := os.Stat(path); err == nil { //nolint:gosec // the test chooses the path
+		if _, err := os.Stat(path); err == nil {
 			return
 		}
 		<-time.After(20 * time.Millisecond)
@@ -130,7 +130,7 @@ func statusOfCall(url string) int {
 	if url == "" {
 		return http.StatusOK
 	}
-	response, err := http.Get(url) //nolint:gosec // the test chooses the URL
+	response, err := http.Get(url)
 	if err != nil {
 		return http.StatusBadGateway
 	}

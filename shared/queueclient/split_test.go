@@ -16,7 +16,8 @@ func TestSplitAcceptKeepsEveryField(t *testing.T) {
 	original := &wire.Accept{}
 	fields := original.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
-		field, value := fields.Get(i), protoreflect.Value{}
+		field := fields.Get(i)
+		var value protoreflect.Value
 		switch field.Kind() {
 		case protoreflect.BytesKind:
 			value = protoreflect.ValueOfBytes([]byte(field.Name()))
