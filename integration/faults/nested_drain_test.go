@@ -60,7 +60,7 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 // chainURL returns a URL that calls the functions one from the other, through alternating edges.
 func chainURL(c *cluster.Cluster, functions ...string) (target string) {
 	for i, name := range slices.Backward(functions) {
-		target = c.URL(i%2) + "/function/" + name + "/?ms=30&call=" + url.QueryEscape(target)
+		target = c.URL(i%2) + "/function/" + name + "/?ms=30&fetch=" + url.QueryEscape(target)
 	}
 	return target
 }

@@ -18,7 +18,7 @@
 // Query parameters control the response:
 //
 //	ms=N        wait N ms before responding
-//	call=URL    then read the URL, and respond with its status
+//	fetch=URL   then read the URL, and respond with its status
 //	until=FILE  first wait until the file exists
 //	status=N    respond with status N
 //	first=N     respond with status N, and Retry-After from after=, to the first request with a given key=
@@ -186,7 +186,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if query.Get("die") != "" {
 		os.Exit(3) // simulate a request that crashes the function: no response and no "end" line
 	}
-	status := statusOfCall(query.Get("call"))
+	status := statusOfCall(query.Get("fetch"))
 	if requestedStatus, err := strconv.Atoi(query.Get("status")); err == nil {
 		status = requestedStatus
 	}
