@@ -61,7 +61,7 @@ func functionHealthInput(
 		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
 		DeadLetters: asyncCalls.deadLetters, StartTimedOut: replica.IsStartTimeoutDetail(history.CrashDetail),
-		GroupHolder: f.GroupHolder(),
+		GroupHolder: f.GroupHolder(), IsDraining: len(f.DrainingReplicas()) > 0,
 	}
 	if reasons := notReadyReasons(record); len(reasons) > 0 {
 		input.NotReadyReason = reasons[0]

@@ -20,6 +20,8 @@ const (
 	callbackStallThreshold = 5 * time.Minute
 	// turnStallThreshold applies while another member holds the function's exclusive group.
 	turnStallThreshold = 10 * time.Minute
+	// drainStallThreshold applies while calls wait for a drain. It is twice the default of SCALER_DRAIN_TIMEOUT.
+	drainStallThreshold = 10 * time.Minute
 )
 
 // Function is the state of a function across all edges and the queue. Each time field gives the moment when a
@@ -36,6 +38,7 @@ type Function struct {
 	// ReadySince is the time since which at least one replica has been ready.
 	ReadySince       time.Time
 	StartWasObserved bool // if false, the function may have been ready long before ReadySince
+	IsDraining       bool // at least one replica is draining
 
 	RecentCalls RecentCalls
 
@@ -139,6 +142,9 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	if f.GroupHolder != "" {
 		return checkLongWaitForTurn(f, now)
 	}
+	if f.IsDraining && f.ReadySince.IsZero() {
+		return checkLongWaitForDrain(f, now)
+	}
 	threshold := max(stallThreshold, 2*f.RecentCalls.PeakAttemptDuration)
 	if f.AwaitingCallback > 0 {
 		threshold = max(threshold, callbackStallThreshold)
@@ -174,9 +180,7 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 
 // checkLongWaitForTurn replaces checkStuckCalls for a function whose calls are meant to wait for a while.
 func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
-	asyncIsStuck := !f.OldestAsyncDueAt.IsZero() &&
-		isOlderThan(latest(f.OldestAsyncDueAt, f.RecentCalls.LastAttemptAt), turnStallThreshold, now)
-	if !asyncIsStuck && !isOlderThan(f.PendingSince, turnStallThreshold, now) {
+	if !f.hasStalledFor(turnStallThreshold, now) {
 		return Issue{}, false
 	}
 	return Issue{
@@ -185,6 +189,26 @@ func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
 			formatDuration(turnStallThreshold), f.GroupHolder),
 		Remedy: fmt.Sprintf("Run `slimfaas explain %s` to see why it keeps running.", f.GroupHolder),
 	}, true
+}
+
+// checkLongWaitForDrain replaces checkStuckCalls while new calls wait for the last replicas to finish their work.
+func checkLongWaitForDrain(f *Function, now time.Time) (Issue, bool) {
+	if !f.hasStalledFor(drainStallThreshold, now) {
+		return Issue{}, false
+	}
+	return Issue{
+		Kind: CallsStuck, Severity: Warning, Text: "Calls to " + f.Name + " are stuck.",
+		Reason: fmt.Sprintf("They have waited more than %s, and its replicas are still draining.",
+			formatDuration(drainStallThreshold)),
+		Remedy: fmt.Sprintf("Run `slimfaas explain %s` to see what the drain is waiting for.", f.Name),
+	}, true
+}
+
+// hasStalledFor reports whether sync or async calls have waited without progress for more than threshold.
+func (f *Function) hasStalledFor(threshold time.Duration, now time.Time) bool {
+	asyncIsStuck := !f.OldestAsyncDueAt.IsZero() &&
+		isOlderThan(latest(f.OldestAsyncDueAt, f.RecentCalls.LastAttemptAt), threshold, now)
+	return asyncIsStuck || isOlderThan(f.PendingSince, threshold, now)
 }
 
 func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
