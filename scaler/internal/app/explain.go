@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -92,7 +93,11 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 		result, response.Found = a.jobs.Explain(name, a.Name)
 	default:
 		if pending.request.GetRestart() || pending.request.GetCheckPause() {
-			if a.controller.SetOperatorTimeout(ctx, name, requestedDrainTimeout(pending.request)) != nil {
+			operation := drain.Pause
+			if pending.request.GetRestart() {
+				operation = drain.Restart
+			}
+			if a.controller.SetOperatorTimeout(ctx, name, operation, requestedDrainTimeout(pending.request)) != nil {
 				return // another scaler leads and will respond
 			}
 		}

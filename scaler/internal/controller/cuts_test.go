@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -19,11 +20,23 @@ func (fx *fixture) hasClosure(name string, closure wire.Closure) func() bool {
 	}
 }
 
-func (fx *fixture) setOperatorTimeout(name string, timeout *time.Duration) {
+func (fx *fixture) setOperatorTimeout(name string, operation drain.Reason, timeout *time.Duration) {
 	fx.t.Helper()
-	if err := fx.scalerController.SetOperatorTimeout(fx.t.Context(), name, timeout); err != nil {
+	if err := fx.scalerController.SetOperatorTimeout(fx.t.Context(), name, operation, timeout); err != nil {
 		fx.t.Fatal(err)
 	}
+}
+
+// restartOrPause does what the command "restart" or "pause" does to the function f.
+func (fx *fixture) restartOrPause(command string, timeout *time.Duration) {
+	fx.t.Helper()
+	if command == "pause" {
+		fx.setOperatorTimeout("f", drain.Pause, timeout)
+		fx.applyOverrideOp(hold.PauseOp("f"))
+		return
+	}
+	fx.setOperatorTimeout("f", drain.Restart, timeout)
+	fx.requestRestart("f", "")
 }
 
 func (fx *fixture) reportAsyncCalls(calls *wire.FunctionDemand) {
@@ -57,7 +70,7 @@ func TestRestartCutsRequestAtItsTimeoutAndReportsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runWithOneReplica(t, func(fx *fixture, checker *scriptedChecker) {
 				fx.edges[0].addCalls("f", "f-0", 1)
-				fx.setOperatorTimeout("f", c.timeout)
+				fx.setOperatorTimeout("f", drain.Restart, c.timeout)
 				fx.requestRestart("f", "")
 				elapsed := fx.waitUntil("the cut", time.Hour, func() bool {
 					_, log := checker.observed()
@@ -90,7 +103,7 @@ func TestPauseAwaitsAsyncCallsUnlessItHasATimeout(t *testing.T) {
 		if awaited := strings.Join(fx.explain("f").WaitingFor, ""); !strings.Contains(awaited, "async calls") {
 			t.Errorf("waiting for %q", awaited)
 		}
-		fx.setOperatorTimeout("f", new(time.Minute))
+		fx.setOperatorTimeout("f", drain.Pause, new(time.Minute))
 		fx.assertNever("stopped", 59*time.Second, isStopped)
 		fx.waitUntil("stopped", 2*time.Second, isStopped)
 		if cuts := fx.explain("f").Cuts; len(cuts) != 1 || !strings.Contains(cuts[0].Detail, "awaited their callback") {
@@ -162,12 +175,7 @@ func TestNewLeaderContinuesRestartAndPauseWithTheirTimeout(t *testing.T) {
 			_ = fx.runAsLeader(1, func() {
 				fx.sleep(6 * time.Second)
 				fx.edges[0].addCalls("f", "f-0", 1)
-				fx.setOperatorTimeout("f", new(time.Minute))
-				if command == "pause" {
-					fx.applyOverrideOp(hold.PauseOp("f"))
-				} else {
-					fx.requestRestart("f", "")
-				}
+				fx.restartOrPause(command, new(time.Minute))
 				fx.sleep(20 * time.Second)
 			})
 			fx.peerDigests = []*wire.TableDigest{{Version: fx.lastRecord("f").GetVersion()}}
@@ -199,4 +207,34 @@ func TestRollingRestartAwaitsCallbacksOfEachReplica(t *testing.T) {
 			t.Errorf("cuts: %+v", cuts)
 		}
 	})
+}
+
+func TestRepeatedCommandKeepsItsTimeout(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second string
+		timeout       *time.Duration // of the second command
+		remaining     time.Duration
+	}{
+		"pause":               {"pause", "pause", nil, 40 * time.Second},
+		"restart":             {"restart", "restart", nil, 40 * time.Second},
+		"new pause timeout":   {"pause", "pause", new(10 * time.Second), 10 * time.Second},
+		"new restart timeout": {"restart", "restart", new(10 * time.Second), 10 * time.Second},
+		"other command":       {"restart", "pause", nil, 280 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
+				old := fx.replicaInstances("f")[0]
+				fx.edges[0].addCalls("f", "f-0", 1)
+				fx.restartOrPause(c.first, new(time.Minute))
+				fx.sleep(20 * time.Second)
+				fx.restartOrPause(c.second, c.timeout)
+				elapsed := fx.waitUntil("stopped", time.Hour, func() bool {
+					return !slices.Contains(fx.replicaInstances("f"), old)
+				})
+				if (elapsed - c.remaining).Abs() > time.Second {
+					t.Errorf("stopped after %s, want %s", elapsed, c.remaining)
+				}
+			})
+		})
+	}
 }

@@ -15,19 +15,31 @@ type operatorTimeout struct {
 	requestedAt time.Time
 }
 
-// SetOperatorTimeout sets how long work may delay the restart or pause that an operator is asking for. If timeout is
-// nil, the settings apply. It returns ErrNotLeading on a standby scaler.
-func (c *Controller) SetOperatorTimeout(ctx context.Context, function string, timeout *time.Duration) error {
+// SetOperatorTimeout sets how long work may delay the restart or pause that an operator is asking for. operation is
+// drain.Restart or drain.Pause. If timeout is nil, the same operation keeps its timeout if it is already in progress,
+// and otherwise the settings apply. It returns ErrNotLeading on a standby scaler.
+func (c *Controller) SetOperatorTimeout(
+	ctx context.Context, function string, operation drain.Reason, timeout *time.Duration,
+) error {
 	return c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
 		st := t.states[function]
 		if st == nil {
 			return
 		}
-		st.operatorTimeout = nil
 		if timeout != nil {
 			st.operatorTimeout = &operatorTimeout{timeout: *timeout, requestedAt: time.Now()}
+		} else if !st.isInProgress(operation) {
+			st.operatorTimeout = nil
 		}
 	})
+}
+
+// isInProgress reports whether the function is already paused (drain.Pause) or restarting (drain.Restart).
+func (st *functionState) isInProgress(operation drain.Reason) bool {
+	if operation == drain.Pause {
+		return st.decisionInput != nil && st.decisionInput.Paused
+	}
+	return st.restart != nil
 }
 
 // updatePauseDeadline returns when the operator's timeout ends, or the zero time. It forgets the timeout once the

@@ -58,6 +58,11 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 		return "a restart scales it down first, and " + f.NoScaleDownReason
 	}
 	r.allAtOnce = r.finalReplicas == 1 || f.Kind == "StatefulSet" || f.ExternalAutoscaler != ""
+	if previous := st.restart; previous != nil && previous.replicasAfterBatch >= 0 && st.operatorTimeout != nil {
+		// The batch that is draining keeps its deadline, unless this command has set a new timeout.
+		r.replicasAfterBatch = previous.replicasAfterBatch
+		r.lastProgressAt = maxTime(previous.lastProgressAt, st.operatorTimeout.requestedAt)
+	}
 	st.restart = r
 	t.Log.Info("restarting", "fn", name, "replicas", r.finalReplicas)
 	return ""
