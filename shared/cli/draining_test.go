@@ -41,3 +41,20 @@ func TestRestartAndPauseSendTheirTimeoutAndShowCuts(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainingFunctionIsNotReportedAsStopped(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"Function":"fib","Replicas":{"Draining":1},"Awaited":["a callback"]}`)
+	}))
+	defer server.Close()
+	for args, want := range map[string]string{
+		"explain fib":        "fib is draining:",
+		"pause fib --wait 0": "fib is being paused, and its replicas may still be running;",
+	} {
+		status, out, stderr := runCommand(t, server.URL, strings.Fields(args)...)
+		if status != 0 || !strings.HasPrefix(out, want) {
+			t.Errorf("%s: status %d, %q, %q", args, status, out, stderr)
+		}
+	}
+}

@@ -79,6 +79,8 @@ func (result *explanation) describeState(listedState string) string {
 		return "is draining"
 	case result.Replicas.Desired > 0:
 		return "is not ready"
+	case result.Replicas.Draining > 0: // for example, until a callback arrives or an idle check passes
+		return "is draining"
 	}
 	return "is asleep"
 }
