@@ -41,7 +41,8 @@ func (c Cut) Describe(reason Reason) string {
 	case CutUpgraded:
 		return fmt.Sprintf("closed the upgraded connections to %s for %s %s", name, reason, c.Limit.describeCut())
 	case CutSilent:
-		return fmt.Sprintf("closed %s to %s for %s; set or raise %s to allow a longer silence",
+		return fmt.Sprintf("closed %s to %s for %s; %s allows a longer silence within the drain's timeout for "+
+			"standing connections, but a streamed response to a POST that is silent for that long can then be cut too",
 			countOf(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
 	default:
 		return fmt.Sprintf("closed %s to %s for %s %s", countOf(c.Count, "standing connection"), name, reason,

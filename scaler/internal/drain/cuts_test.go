@@ -68,7 +68,8 @@ func TestSilenceCountsOnlyWithoutOtherWork(t *testing.T) {
 	s.in.Replicas[0].IdlePassedAt = s.now
 	s.reports["edge-0/"+v.Name] = drain.Report{Version: s.drain.PublishedVersion, HasReported: true, ClosedSilent: 1}
 	s.rereadEdgeList().step(drain.Stop, "", v).expectCuts("closed 1 silent connection to fn-hello-0 for a switch in its " +
-		"exclusive group; set or raise SlimFaas/StreamIdleTimeout to allow a longer silence")
+		"exclusive group; SlimFaas/StreamIdleTimeout allows a longer silence within the drain's timeout for " +
+		"standing connections, but a streamed response to a POST that is silent for that long can then be cut too")
 }
 
 func TestVictimAddedLaterGetsItsWholeTimeout(t *testing.T) {
