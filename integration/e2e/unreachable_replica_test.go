@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -24,18 +25,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 	) {
 		_, _ = io.Copy(w, r.Body)
 	})}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	_ = listener.Close()
-	unusedListener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, wrongPort, _ := net.SplitHostPort(unusedListener.Addr().String()) // cannot fail for a listener's address
-	_ = unusedListener.Close()
+	address := testkit.FreeAddresses(t, 1)[0]
+	wrongPort := strconv.Itoa(cluster.ReservePortRange(t, 1))
 	t.Cleanup(func() { _ = functionServer.Close() })
 	healthyServer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(healthyServer.Close)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 const alertRulesFile = "../../deploy/prometheus/slimfaas-rules.yaml"
@@ -53,12 +53,7 @@ func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 	copyWithReplacements("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
 	copyWithReplacements("prometheus.yaml", "../../deploy/prometheus/laptop.yaml", "15s", "1s",
 		"../../.slimfaas/local", c.State)
-	freePortListener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := freePortListener.Addr().String()
-	_ = freePortListener.Close()
+	address := testkit.FreeAddresses(t, 1)[0]
 	cmd := exec.Command(program, "--config.file="+filepath.Join(dir, "prometheus.yaml"),
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+address)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

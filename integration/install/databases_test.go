@@ -3,12 +3,13 @@ package install
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
 // databaseClientApp is a Node server that counts each request to /count, and each of its own shutdowns, in
@@ -28,12 +29,7 @@ require('node:http').createServer((req, res) => res.end(req.url === '/count' ? c
 
 func unusedPort(t *testing.T) int {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().(*net.TCPAddr).Port
+	return cluster.ReservePortRange(t, 1)
 }
 
 // newPostgres creates a database, and returns the shell command that serves it.

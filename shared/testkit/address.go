@@ -18,8 +18,8 @@ var portCounter atomic.Uint32
 
 func init() { portCounter.Store(uint32(os.Getpid()) * 2654435761) }
 
-// FreeAddresses returns n unused loopback addresses. A process gets no address twice until it has used the
-// whole range.
+// FreeAddresses reserves n unused loopback addresses until the test ends. A process gets no address twice until
+// it has used the whole range.
 func FreeAddresses(t testing.TB, n int) []string {
 	t.Helper()
 	addresses := make([]string, 0, n)
@@ -28,13 +28,30 @@ func FreeAddresses(t testing.TB, n int) []string {
 			return addresses
 		}
 		port := firstPort + int(portCounter.Add(1)%portCount)
-		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			continue
+		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		if reserveAddress(t, address) {
+			addresses = append(addresses, address)
 		}
-		_ = l.Close()
-		addresses = append(addresses, l.Addr().String())
 	}
 	t.Fatalf("no %d free ports", n)
 	return nil
+}
+
+// reserveAddress reserves a TCP address, unless it has a listener or another test has reserved it. The reservation is
+// a UDP socket with the same address, which tests in other processes see too.
+func reserveAddress(t testing.TB, address string) bool {
+	t.Helper()
+	var config net.ListenConfig
+	reservation, err := config.ListenPacket(t.Context(), "udp", address)
+	if err != nil {
+		return false
+	}
+	listener, err := config.Listen(t.Context(), "tcp", address)
+	if err != nil {
+		_ = reservation.Close()
+		return false
+	}
+	_ = listener.Close()
+	t.Cleanup(func() { _ = reservation.Close() })
+	return true
 }

@@ -184,12 +184,7 @@ func httpGet(t *testing.T, url string) error {
 
 func freePort(t *testing.T) string {
 	t.Helper()
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	_, port, err := net.SplitHostPort(listener.Addr().String())
+	_, port, err := net.SplitHostPort(testkit.FreeAddresses(t, 1)[0])
 	if err != nil {
 		t.Fatal(err)
 	}

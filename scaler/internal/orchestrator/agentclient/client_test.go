@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,12 +72,7 @@ jobs:
 // startSupervisor runs bin/local with manifest until the test ends, and returns its state directory.
 func startSupervisor(t *testing.T) string {
 	t.Helper()
-	portListener, err := net.Listen("tcp", ":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := portListener.Addr().(*net.TCPAddr).Port
-	portListener.Close() // only needed to find a free port
+	port := netip.MustParseAddrPort(testkit.FreeAddresses(t, 1)[0]).Port()
 	stateDir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "manifest.yaml")
 	if err := os.WriteFile(file, fmt.Appendf(nil, manifestTemplate, port, binDir), 0o600); err != nil {
