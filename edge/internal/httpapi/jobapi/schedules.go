@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -182,6 +183,11 @@ func (j Routes) listSchedules(w http.ResponseWriter, r *http.Request, info *http
 	kind, neighbor := j.awaitCaller(r, info)
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
+	showsValues, err := j.environmentVisibility(ctx, info, jobName)
+	if err != nil {
+		j.writeQueueError(w, httpapi.QueueProblems{}, err)
+		return
+	}
 	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
 		Job: jobName, CallerKind: kind, Neighbor: neighbor,
 	})
@@ -200,6 +206,11 @@ func (j Routes) listSchedules(w http.ResponseWriter, r *http.Request, info *http
 			j.Log.Error("invalid stored schedule", "job", entry.GetJob(), "err", err)
 			continue
 		}
+		if !showsValues(entry.GetId()) {
+			for i := range schedule.Environments {
+				schedule.Environments[i].Value = ""
+			}
+		}
 		list = append(list, listedSchedule{
 			ID: callid.ID(entry.GetId()).String(), Schedule: schedule.Schedule, Args: append([]string{}, schedule.Args...),
 			Image:        schedule.Image,
@@ -215,6 +226,31 @@ func (j Routes) listSchedules(w http.ResponseWriter, r *http.Request, info *http
 		})
 	}
 	httpapi.WriteJSON(w, list)
+}
+
+// environmentVisibility returns a function that reports whether the caller may see the values of a schedule's
+// environment variables. They may be secrets, so being an operator is not enough.
+func (j Routes) environmentVisibility(
+	ctx context.Context, info *httpapi.RequestInfo, jobName string,
+) (showsValues func(scheduleID []byte) bool, err error) {
+	kind, neighbor := info.Caller.JobCaller(access.StartRuns)
+	isInternal := kind == wire.CallerKind_CALLER_KIND_INTERNAL && neighbor == nil
+	if isInternal || !info.Caller.May(access.Operate) {
+		return func([]byte) bool { return true }, nil
+	}
+	visible := map[string]bool{}
+	if info.Caller.May(access.StartRuns) {
+		response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
+			Job: jobName, CallerKind: kind, Neighbor: neighbor,
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range response.GetSchedules() {
+			visible[string(entry.GetId())] = true
+		}
+	}
+	return func(scheduleID []byte) bool { return visible[string(scheduleID)] }, nil
 }
 
 func (j Routes) deleteSchedule(
