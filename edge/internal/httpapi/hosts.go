@@ -16,13 +16,11 @@ import (
 func (a *API) checkHostServesOwnRoutes(
 	w http.ResponseWriter, r *http.Request, identity *callerIdentity, info *RequestInfo,
 ) bool {
-	if info.OnInternalListener || (identity.isEdgeHost && !a.RejectUnknownHosts) {
+	if info.OnInternalListener || (identity.isEdgeHost && !identity.mayBePublicHost) {
 		return true
 	}
 	name := function.NormalizeHost(r.Host)
-	// Anybody can have a name such as a.svc.example.com, which would pass for that of a Kubernetes Service.
-	mayBePublic := strings.Contains(name, ".svc.") && !strings.HasSuffix(name, ".local")
-	if identity.isEdgeHost && (!mayBePublic || slices.Contains(a.AccessRules.EdgeHostNames, name)) {
+	if identity.isEdgeHost && slices.Contains(a.AccessRules.EdgeHostNames, name) {
 		return true
 	}
 	if a.StrictOrigins && a.allowsHost(route.Route{}, name) { // SlimFaas/OwnHosts replaces EDGE_OWN_HOSTS
@@ -35,7 +33,9 @@ func (a *API) checkHostServesOwnRoutes(
 			"it names SlimFaas itself (EDGE_REJECT_UNKNOWN_HOSTS is set)."
 	case a.ReservedHosts == nil:
 		return true
-	case !a.awaitReservedHosts(r.Context()):
+	case identity.isEdgeHost && a.isFunctionHost(name): // a function's wildcard may cover the cluster's domain
+		return true
+	case !identity.isEdgeHost && !a.awaitReservedHosts(r.Context()):
 		if isMonitoringRoute(route.Parse(r.RequestURI).Family) {
 			return true
 		}
@@ -53,6 +53,18 @@ func (a *API) checkHostServesOwnRoutes(
 		RefuseFunctionTableNotSynced(w)
 	}
 	return false
+}
+
+func (a *API) isFunctionHost(host string) bool {
+	_, ok := a.Functions.FunctionNameForHost(host, "/")
+	return ok
+}
+
+// mayBePublicHost reports whether host passes for the name of a Kubernetes Service although anybody can have it, like
+// a.svc.example.com.
+func mayBePublicHost(host string) bool {
+	name := function.NormalizeHost(host)
+	return strings.Contains(name, ".svc.") && !strings.HasSuffix(name, ".local")
 }
 
 // awaitReservedHosts reports whether the reserved hosts are known. They arrive at about the same time as the function

@@ -32,7 +32,7 @@ func TestOwnRoutesByHost(t *testing.T) {
 			"edge.ns.svc.cluster.local": own, "edge.ns.svc.corp.test": own,
 			"wiki.test": reserved, "Wiki.Test.:443": reserved, "a.b.pages.test": reserved,
 			"pages.test": unknown, "a.wiki.test": unknown, "mywiki.test": unknown,
-			"a.svc.example.test": {200, 404, 200},
+			"a.svc.example.test": {200, 404, 200}, "a.svc.pages.test": {404, 404, 200},
 		} {
 			r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
 			r.Host = host

@@ -11,7 +11,9 @@ import (
 type callerIdentity struct {
 	inputs     identityInputs
 	isEdgeHost bool // the Host header names the edge itself, so it never routes to a function
-	caller     access.Caller
+	// mayBePublicHost is set if the Host header may only look like a name of the edge.
+	mayBePublicHost bool
+	caller          access.Caller
 }
 
 // identityInputs holds all that the access rules learn of a request without X-Forwarded-For, apart from its
@@ -46,6 +48,7 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
 	isFromRelay := a.describePort(&request, info.portConn)
 	identity := &callerIdentity{inputs: inputs, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
+	identity.mayBePublicHost = identity.isEdgeHost && mayBePublicHost(r.Host)
 	if !isFromRelay {
 		a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
 	}
