@@ -106,6 +106,9 @@ func escapeMarkdownCell(s string) string {
 
 // displayTypeName returns the name of a type as shown to users.
 func displayTypeName(t reflect.Type) string {
+	if named, ok := reflect.New(t).Interface().(interface{ SettingType() string }); ok {
+		return named.SettingType()
+	}
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
 		return "duration"

@@ -18,6 +18,9 @@ var (
 	malformedAddress = regexp.MustCompile(`(?i)^\d+\.\d+\.|(^|\.)([\d_-]+|0x[\da-f]+)\.?$`)
 )
 
+// SettingType names the type in the reference of the settings.
+func (*Entry) SettingType() string { return "network" }
+
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (e *Entry) UnmarshalText(text []byte) error {
 	*e = Entry(text)
