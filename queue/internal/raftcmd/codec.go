@@ -13,7 +13,7 @@ import (
 // An entry is written in the oldest version that supports all of its commands, so nodes of two releases
 // interoperate until a new feature is used. A node that reads a newer version stops before it applies
 // anything.
-const Version = 7
+const Version = 8
 
 // VersionWithCaller is the first version in which an Accept, the command that enqueues a call, says who made
 // the call: Accept.Caller identifies the client, and Accept.External marks an external client without an API
@@ -32,10 +32,13 @@ const VersionWithRewindClock = 6
 // VersionWithAttributes is the first version that supports Accept.Attributes and Finish.Attributes.
 const VersionWithAttributes = 7
 
+// Version8 is the first version that supports KindCommand.NeedsVersion8, and the opcodes that follow its own.
+const Version8 = 8
+
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock, 7: opFinishWithAttributes,
+	6: opRewindClock, 7: opFinishWithAttributes, 8: opKindCommandVersion8,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
@@ -126,6 +129,10 @@ const (
 
 	opAcceptWithAttributes // like opAcceptWithCaller, with flagAttributes
 	opFinishWithAttributes // like opFinishWithResponseOrPostponed, with the attributes before the response
+
+	// Added in version 8.
+
+	opKindCommandVersion8 // like opKindCommand
 )
 
 func (a Accept) opcode() opcode {
@@ -161,6 +168,13 @@ func (f CollectGarbage) opcode() opcode {
 	return opCollectGarbage
 }
 
+func (k KindCommand) opcode() opcode {
+	if k.NeedsVersion8 {
+		return opKindCommandVersion8
+	}
+	return opKindCommand
+}
+
 func (Grant) opcode() opcode           { return opGrant }
 func (Expire) opcode() opcode          { return opExpire }
 func (PutPart) opcode() opcode         { return opPutPart }
@@ -175,7 +189,6 @@ func (ReleaseLock) opcode() opcode     { return opReleaseLock }
 func (RecordActivity) opcode() opcode  { return opRecordActivity }
 func (SetOverride) opcode() opcode     { return opSetOverride }
 func (SetInstallation) opcode() opcode { return opSetInstallation }
-func (KindCommand) opcode() opcode     { return opKindCommand }
 func (RewindClock) opcode() opcode     { return opRewindClock }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -521,8 +534,8 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		c = RewindClock{ToUnixMs: r.readInt()}
 	case opSetInstallation:
 		c = SetInstallation{ID: r.readString(MaxNameBytes)}
-	case opKindCommand:
-		k := KindCommand{Kind: r.readUint8()}
+	case opKindCommand, opKindCommandVersion8:
+		k := KindCommand{Kind: r.readUint8(), NeedsVersion8: op == opKindCommandVersion8}
 		k.Body, r.buf = r.buf, nil
 		k.BodyOffset = uint32(bodyEndOffset - len(k.Body))
 		c = k

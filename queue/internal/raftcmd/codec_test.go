@@ -51,6 +51,7 @@ func sampleCommands() []Command {
 		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a"},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a", Response: []byte("answer")},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
+		KindCommand{Kind: 7, Body: []byte("newer command"), NeedsVersion8: true},
 		Accept{
 			ID: id, Function: "f", Payload: []byte("body"), Caller: Caller{1, 7: 2},
 			AcceptOptions: AcceptOptions{Key: "k", MaxKeys: 7},
@@ -108,6 +109,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 		// Opcodes are numbered in the order they were introduced. Each case compares with the last opcode of
 		// version want-1.
 		switch op := c.opcode(); {
+		case op > opFinishWithAttributes:
+			want = 8
 		case op > opRewindClock:
 			want = 7
 		case op > opKindCommand:

@@ -270,6 +270,9 @@ type KindCommand struct {
 	Body []byte
 	// BodyOffset is the byte offset of Body within its entry, like Accept.PayloadOffset.
 	BodyOffset uint32
+	// NeedsVersion8 makes older releases refuse the entry. Without it, they would ignore the parts of Body that they do
+	// not know, and their state would diverge.
+	NeedsVersion8 bool
 }
 
 // RewindClock sets back the state machine's clock, which otherwise only advances. It repairs a clock that a
