@@ -13,14 +13,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A job run calls a second before the edge learns its address.
+// delay is how long after a job run's first request the edge learns its address.
+const delay = time.Second
+
+type firstRequest struct {
+	request, want string
+	wantWait      time.Duration
+}
+
 func TestNewAddressIsAwaitedOnlyWhereItMatters(t *testing.T) {
 	t.Parallel()
-	const delay = time.Second
-	for _, c := range []struct {
-		request, want string
-		wantWait      time.Duration
-	}{
+	for _, c := range []firstRequest{
 		{"GET /function/shop/x", "yes", 0},
 		{"POST /publish-event/shop/x", "yes", 0},
 		{"POST /publish-stream/public/x", "yes", 0},
@@ -40,22 +43,41 @@ func TestNewAddressIsAwaitedOnlyWhereItMatters(t *testing.T) {
 		{"POST /job-schedules/report", "home", delay},
 		{"GET /jobs/status", "home", delay},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			e := newEdgeWithoutListeners(t)
-			const starting = wire.ReplicaState_REPLICA_STATE_STARTING
-			e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: []*wire.Replica{{Name: "run", State: starting}}})
-			report := time.AfterFunc(delay, func() {
-				e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: replicasAt(jobHost, starting)})
-			})
-			defer report.Stop()
-			startedAt := time.Now()
-			method, target, _ := strings.Cut(c.request, " ")
-			got := e.outcome(row{}, entrance{kind: "public"}, caller{host: jobHost}, method, target)
-			if waited := time.Since(startedAt); got != c.want || waited != c.wantWait {
-				t.Errorf("%s: %s after %v, want %s after %v", c.request, got, waited, c.want, c.wantWait)
-			}
-		})
+		c.check(t)
 	}
+}
+
+func TestFirstMessageStaysInItsNamespace(t *testing.T) {
+	t.Parallel()
+	for _, other := range []*wire.FunctionRecord{
+		{Name: "neighbor", Namespace: "away"},
+		{Name: "web.home", Workload: "web.home"}, // another watched namespace has no function yet
+	} {
+		firstRequest{"POST /publish-stream/public/x", "home", delay}.check(t, other)
+		firstRequest{"POST /publish-event/shop/x", "yes", delay}.check(t, other)
+	}
+}
+
+func (c firstRequest) check(t *testing.T, others ...*wire.FunctionRecord) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		e := newEdgeWithoutListeners(t)
+		for _, record := range others {
+			e.apply(record)
+		}
+		const starting = wire.ReplicaState_REPLICA_STATE_STARTING
+		e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: []*wire.Replica{{Name: "run", State: starting}}})
+		report := time.AfterFunc(delay, func() {
+			e.apply(&wire.FunctionRecord{Name: "job/report", Replicas: replicasAt(jobHost, starting)})
+		})
+		defer report.Stop()
+		startedAt := time.Now()
+		method, target, _ := strings.Cut(c.request, " ")
+		got := e.outcome(row{}, entrance{kind: "public"}, caller{host: jobHost}, method, target)
+		if waited := time.Since(startedAt); got != c.want || waited != c.wantWait {
+			t.Errorf("%s: %s after %v, want %s after %v", c.request, got, waited, c.want, c.wantWait)
+		}
+	})
 }
 
 func newEdgeWithoutListeners(t *testing.T) *edge {

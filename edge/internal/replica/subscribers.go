@@ -17,6 +17,7 @@ type eventIndex struct {
 	functionCountByNamespace map[string]int         // number of functions in each namespace
 	namespaceOf              map[*Function]string   // the namespace under which each function is counted
 	hasMultipleNamespaces    atomic.Bool            // there is more than one namespace
+	hasQualifiedNames        atomic.Bool            // workloads are named name.namespace, so several are watched
 	onlyNamespace            atomic.Pointer[string] // nil unless there is exactly one namespace
 }
 
@@ -25,6 +26,12 @@ func (s *Set) Subscribers(event string) []*Function { return s.eventIndex.lookup
 
 // HasMultipleNamespaces reports whether the functions are in more than one namespace.
 func (s *Set) HasMultipleNamespaces() bool { return s.eventIndex.hasMultipleNamespaces.Load() }
+
+// SpansNamespaces reports whether callers may be in different namespaces. Unlike HasMultipleNamespaces, it counts
+// watched namespaces that have only jobs, or no function yet.
+func (s *Set) SpansNamespaces() bool {
+	return s.HasMultipleNamespaces() || s.eventIndex.hasQualifiedNames.Load()
+}
 
 func (e *eventIndex) lookup(event string) []*Function {
 	value, _ := e.subscribers.Load(event)
@@ -67,6 +74,9 @@ func (e *eventIndex) countNamespace(f *Function, newSnapshot *functionSnapshot) 
 	if newSnapshot != nil {
 		e.namespaceOf[f] = newSnapshot.record.GetNamespace()
 		e.functionCountByNamespace[newSnapshot.record.GetNamespace()]++
+		if workload := newSnapshot.record.GetWorkload(); workload != "" {
+			e.hasQualifiedNames.Store(workload == f.name)
+		}
 	}
 	e.hasMultipleNamespaces.Store(len(e.functionCountByNamespace) > 1)
 	var only *string

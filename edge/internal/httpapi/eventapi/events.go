@@ -55,7 +55,7 @@ func Register(api *httpapi.API, routes Routes) {
 // without subscribers counts too, so that it cannot be told from a private one by the time that its refusal takes.
 func dependsOnPublisher(functions *replica.Set, info *httpapi.RequestInfo) bool {
 	subscribers := functions.Subscribers(info.Name)
-	if len(subscribers) == 0 || functions.HasMultipleNamespaces() {
+	if len(subscribers) == 0 || functions.SpansNamespaces() {
 		return true
 	}
 	return slices.ContainsFunc(subscribers, func(f *replica.Function) bool {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -31,7 +30,7 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 		streams.WriteProblem(w, streams.InvalidName())
 		return
 	}
-	s.awaitAddressForPrivatePath(r, info)
+	s.awaitPublisher(r, info)
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
 		return
@@ -54,19 +53,35 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 	}
 }
 
-// awaitAddressForPrivatePath keeps the message of a new replica from being stored as that of an external publisher,
-// which a subscriber's private path would turn into a dead letter.
-func (s *Routes) awaitAddressForPrivatePath(r *http.Request, info *httpapi.RequestInfo) {
+// awaitPublisher keeps the message of a new replica from being stored as that of an external publisher. It waits only
+// if that makes a difference, because a subscriber's cold start must not delay the publishers that cause it.
+func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	functions := s.api.Functions
-	if !info.Caller.MayGainPermissions() || !functions.MayBeStarting(info.Caller.Addr) {
-		return
-	}
-	if slices.ContainsFunc(functions.All(), func(f *replica.Function) bool {
-		_, isSubscribed := f.Spec().StreamSubscription(info.Name)
-		return isSubscribed && f.Spec().IsExplicitlyPrivate(info.Subpath)
-	}) {
+	if info.Caller.MayGainPermissions() && functions.MayBeStarting(info.Caller.Addr) &&
+		dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}
+}
+
+// dependsOnPublisher reports whether a message might be delivered differently if its publisher were a replica.
+func dependsOnPublisher(functions *replica.Set, info *httpapi.RequestInfo) bool {
+	if functions.SpansNamespaces() {
+		return true
+	}
+	isDeclared := false
+	for _, f := range functions.All() {
+		if _, isSubscribed := f.Spec().StreamSubscription(info.Name); !isSubscribed {
+			continue
+		}
+		isDeclared = true
+		target := access.Resource{
+			Subscription: &access.StreamSubscription{Stream: info.Name, Spec: f.Spec()}, Path: info.Subpath,
+		}
+		if access.Decide(&info.Caller, access.DeliverMessage, target) != access.Allow {
+			return true
+		}
+	}
+	return !isDeclared // only the queue knows the subscriptions that operators make
 }
 
 // publishInline publishes a message whose body fits into one queue operation.
