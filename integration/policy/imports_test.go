@@ -86,7 +86,7 @@ var allowedImporters = map[string][]string{
 		"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up",
 		"deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
 	},
-	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/raftnode/..."},
+	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/storage/boltfile", "queue/internal/raftnode/..."},
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},
 	"go.yaml.in/yaml": {
 		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate", "deploy/internal/refdoc",

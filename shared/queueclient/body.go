@@ -95,6 +95,8 @@ func (b *Body) Next() ([]byte, error) {
 			return nil, fmt.Errorf("reading a stored body: %w", ErrClosed)
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
+		case isContentLost(err):
+			return nil, ErrContentLost
 		case isPermanentReadError(err) || time.Since(firstFailureAt) > bodyStallTimeout:
 			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.sizeBytes, err)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
@@ -173,4 +175,11 @@ func isPermanentReadError(err error) bool {
 		return connect.IsWireError(err)
 	}
 	return isPermanentRejection(err) || isInvalidRequest(err)
+}
+
+// ErrContentLost means that a body, a file or a result was damaged on every queue node.
+var ErrContentLost = errors.New("the stored content is lost, because it was damaged on the queue's disks")
+
+func isContentLost(err error) bool {
+	return connect.CodeOf(err) == connect.CodeDataLoss && connect.IsWireError(err)
 }

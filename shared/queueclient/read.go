@@ -139,6 +139,9 @@ func callLeader[T any](
 			if time.Since(startedAt) > c.options.RPCTimeout/2 {
 				leaderlessSince = time.Now()
 			}
+			if isContentLost(err) {
+				return nil, fmt.Errorf("%s: %w", operation, ErrContentLost)
+			}
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
 				return nil, fmt.Errorf("%s: %w: %w", operation, ErrLeaderTooOld, err)
 			}
@@ -179,7 +182,7 @@ func callNode[T any](
 	}
 	if notLeader, ok := asNotLeader(err); ok {
 		c.leader.followRedirect(url, notLeader.GetLeaderApi())
-	} else if !isPermanentRejection(err) && connect.CodeOf(err) != connect.CodeCanceled {
+	} else if !isPermanentRejection(err) && !isContentLost(err) && connect.CodeOf(err) != connect.CodeCanceled {
 		c.leader.markFailed(url)
 	}
 	return nil, err

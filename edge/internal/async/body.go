@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -66,6 +67,8 @@ func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *st
 	switch {
 	case err == nil, ctx.Err() != nil: // cancellation also fails the read
 		return "", false
+	case errors.Is(err, queueclient.ErrContentLost):
+		return err.Error(), true
 	case errors.Is(err, errChecksum):
 		d.opts.Log.Error("request aborted: stored body does not match its checksum",
 			"call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())

@@ -3,6 +3,7 @@ package dataapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -67,6 +69,10 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		clear(r.w.Header())
 		previousETag := item.ETag
 		item = s.getItem(key)
+		if item.ETag == previousETag && errors.Is(err, statestore.ErrLost) {
+			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
+				"The stored content is lost, because it was damaged on the queue's disks. Write the item again, or delete it."))
+		}
 		if item.ETag == previousETag {
 			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.itemID, "err", err)
 			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,

@@ -40,7 +40,8 @@ type attemptResult struct {
 	// retryAfter is the response's Retry-After, or 0 if it had none.
 	retryAfter   time.Duration
 	response     []byte // the function's response, if the caller asked to retain it
-	isRefused    bool   // not sent, because an access rule forbids it
+	isRefused    bool   // not sent, because an access rule forbids it or the payload is lost
+	isUnreadable bool   // not sent, because the payload cannot be read at the moment
 	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
 }
 
@@ -78,6 +79,12 @@ type retryPolicy struct {
 // caller fills in Finish.ID and Finish.Fence, which identify the call and the attempt. nowMs is the leader's
 // wall clock.
 func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Finish {
+	if result.isUnreadable {
+		return p.failIfExpired(raftcmd.Finish{
+			Outcome: raftcmd.OutcomePostponed, Error: result.reason,
+			NextAttemptUnixMs: nowMs + unreadableRetryDelay.Milliseconds(),
+		})
+	}
 	if result.isRefused { // the function did not choose the status, so its settings for statuses do not apply
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: result.reason}
 	}

@@ -254,12 +254,8 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	}
 	payload, err := d.readPayload(att, spec, isForWorker)
 	if err != nil {
-		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
-		d.withAssigner(a, func(now time.Time) {
-			att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
-			// Releasing returns the call to its queue without counting the attempt.
-			a.finishAttempt(att, releasedResult("payload cannot be read"), now)
-		})
+		d.log.Error("reading call payload failed", "fn", att.Function, "id", att.ID.String(), "err", err)
+		d.withAssigner(a, func(now time.Time) { a.finishAttempt(att, unreadableResult(err), now) })
 		d.wakeProposer.Send()
 		return nil
 	}

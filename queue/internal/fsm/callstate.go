@@ -142,6 +142,8 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 		return a.redriveDeadLetters(c), true
 	case raftcmd.Purge:
 		return a.purgeDeadLetters(c), true
+	case raftcmd.MarkLost:
+		return a.markLost(c), true
 	case raftcmd.CollectGarbage:
 		return a.collectGarbage(c), true
 	default:

@@ -68,8 +68,10 @@ const (
 // applied.
 type Op struct {
 	Bucket Bucket
-	Key    []byte
-	Value  []byte
+	// MarksLost makes the operation mark the payload under Key as lost, if it is damaged, instead of deleting it.
+	MarksLost bool
+	Key       []byte
+	Value     []byte
 	// LogLocation is set if Value appears verbatim in the log entry.
 	LogLocation LogLocation
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/table"
 )
 
@@ -17,6 +18,7 @@ const readTimeout = 5 * time.Second
 // Node is the part of rpc.Node that jobs need.
 type Node interface {
 	ReadBarrier(ctx context.Context) error
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
 	CallRejectionReason() string

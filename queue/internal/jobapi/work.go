@@ -65,9 +65,16 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 		isCachedByScaler[string(id)] = true
 	}
 	remainingBytes := maxRunPayloadBytesPerResponse
-	for _, runs := range [][]*wire.JobRun{unknownActive, queued, requested} {
-		if err := s.loadRunPayloads(runs, isCachedByScaler, &remainingBytes); err != nil {
-			return nil, err
+	lost, err := s.loadRunPayloads(slices.Concat(unknownActive, queued, requested), isCachedByScaler, &remainingBytes)
+	if err != nil {
+		return nil, err
+	}
+	for _, run := range lost {
+		if slices.Contains(requested, run) {
+			continue // it has already started
+		}
+		if err := s.failLostRun(ctx, run); err != nil {
+			s.config.Log.Warn("failed to end a run whose request is lost", "job", run.GetJob(), "err", err)
 		}
 	}
 	// loadRunPayloads has cleared the RequestSeq (the payload's key in the store) of each run whose payload
@@ -94,11 +101,13 @@ func runForScaler(run *wire.JobRun) *wire.JobRun {
 }
 
 // loadRunPayloads loads the separately stored payloads of runs, skipping those that the scaler has cached,
-// until remainingBytes is used up.
-func (s *Service) loadRunPayloads(runs []*wire.JobRun, isCachedByScaler map[string]bool, remainingBytes *int) error {
+// until remainingBytes is used up. It also skips damaged payloads, and returns the runs whose payloads are lost.
+func (s *Service) loadRunPayloads(
+	runs []*wire.JobRun, isCachedByScaler map[string]bool, remainingBytes *int,
+) (lost []*wire.JobRun, err error) {
 	for _, run := range runs {
 		if *remainingBytes <= 0 {
-			return nil
+			break
 		}
 		if run.GetRequestSeq() == 0 {
 			*remainingBytes -= len(run.GetRequest()) // accepted by an older release, which stored the payload inline
@@ -108,14 +117,17 @@ func (s *Service) loadRunPayloads(runs []*wire.JobRun, isCachedByScaler map[stri
 			continue
 		}
 		request, err := s.config.Node.Payload(run.GetRequestSeq())
-		if errors.Is(err, statestore.ErrNotFound) {
-			continue // the run was just deleted
+		switch {
+		case errors.Is(err, statestore.ErrNotFound): // the run was just deleted
+		case errors.Is(err, statestore.ErrDamaged): // the next request tries the repair again
+		case errors.Is(err, statestore.ErrLost):
+			lost = append(lost, run)
+		case err != nil:
+			return nil, err
+		default:
+			run.Request, run.RequestSeq = request, 0
+			*remainingBytes -= len(request)
 		}
-		if err != nil {
-			return err
-		}
-		run.Request, run.RequestSeq = request, 0
-		*remainingBytes -= len(request)
 	}
-	return nil
+	return lost, nil
 }

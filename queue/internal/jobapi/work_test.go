@@ -13,7 +13,7 @@ func TestInlineRunRequestIsSentToScaler(t *testing.T) {
 	run := runForScaler(&wire.JobRun{Id: []byte("0123456789abcdef"), Request: []byte(`{"Args":["a"]}`)})
 	remainingBytes := maxRunPayloadBytesPerResponse
 	// nil means that the scaler has no request cached.
-	if err := (&Service{}).loadRunPayloads([]*wire.JobRun{run}, nil, &remainingBytes); err != nil {
+	if _, err := (&Service{}).loadRunPayloads([]*wire.JobRun{run}, nil, &remainingBytes); err != nil {
 		t.Fatal(err)
 	}
 	if string(run.GetRequest()) != `{"Args":["a"]}` || run.GetRequestSeq() != 0 ||

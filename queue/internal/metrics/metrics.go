@@ -46,6 +46,8 @@ type Node interface {
 	StateFileSize() (file, free int64)
 	// PayloadBytesInLog returns the size of the payloads that are stored only in the Raft log, in bytes.
 	PayloadBytesInLog() int64
+	// DamagedPayloads returns how many payloads the node has repaired, and how many it has declared lost.
+	DamagedPayloads() (repaired, lost uint64)
 }
 
 // Sources are the components from which a Collector reads.
@@ -132,6 +134,9 @@ var (
 		"Size of the state file, in bytes. It does not shrink while the node is running.")
 	logPayloadBytes = newDesc("slimfaas_queue_log_payload_bytes",
 		"Bytes of async call payloads stored only in the Raft log, which is retained for them.")
+	damagedPayloads = prometheus.NewDesc("slimfaas_queue_damaged_payloads_total",
+		"Damaged payloads that this node found on its disk, by outcome: repaired from a peer, or lost.",
+		[]string{"outcome"}, nil)
 	stateFreeBytes = newDesc("slimfaas_queue_state_file_free_bytes", "Reusable free space in the state file, in bytes.")
 	callsInMemory  = prometheus.NewDesc("slimfaas_queue_calls",
 		"Async calls held in this node's memory, by kind (unfinished or finished).", []string{"kind"}, nil)
@@ -191,7 +196,7 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		callsAccepted, callsRedriven, callsSucceeded, callsDeadLettered, callsCancelled, callsQueued, callsRunning,
 		callsWaitingForRetry, oldestDueCallSeconds, deadLetters, readyItems,
-		inFlightItems, retryItems,
+		inFlightItems, retryItems, damagedPayloads,
 		appliedIndex, stateHash, stateBytes, stateFreeBytes, logPayloadBytes, callsInMemory, idempotencyKeys, uploads,
 		uploadBytes, sessions, isLeader, term, commitIndex, concurrencySlotsInUse, pendingGrants, edgeStreams,
 		attemptsGrantedOnAccept, functionTableSynced,
@@ -251,6 +256,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	fileBytes, freeBytes := c.sources.Node.StateFileSize()
 	gauge(stateBytes, float64(fileBytes))
 	gauge(stateFreeBytes, float64(freeBytes))
+	repaired, lost := c.sources.Node.DamagedPayloads()
+	counter(damagedPayloads, repaired, "repaired")
+	counter(damagedPayloads, lost, "lost")
 	gauge(logPayloadBytes, float64(c.sources.Node.PayloadBytesInLog()))
 	oldestWait = c.usePublicNames(functions, oldestWait)
 	for _, f := range append(functions, c.functionsWithoutCalls(functions)...) {

@@ -38,7 +38,7 @@ const Version8 = 8
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock, 7: opFinishWithAttributes, 8: opKindCommandVersion8,
+	6: opRewindClock, 7: opFinishWithAttributes, 8: opMarkLost,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
@@ -133,6 +133,7 @@ const (
 	// Added in version 8.
 
 	opKindCommandVersion8 // like opKindCommand
+	opMarkLost
 )
 
 func (a Accept) opcode() opcode {
@@ -180,6 +181,7 @@ func (Expire) opcode() opcode          { return opExpire }
 func (PutPart) opcode() opcode         { return opPutPart }
 func (DropUpload) opcode() opcode      { return opDropUpload }
 func (Redrive) opcode() opcode         { return opRedrive }
+func (MarkLost) opcode() opcode        { return opMarkLost }
 func (Purge) opcode() opcode           { return opPurge }
 func (Cancel) opcode() opcode          { return opCancel }
 func (OpenSession) opcode() opcode     { return opOpenSession }
@@ -358,6 +360,8 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		if c.opcode() == opCollectGarbageWithMaxDead {
 			w.writeUint(c.MaxDeadLetters)
 		}
+	case MarkLost:
+		w.buf = append(w.buf, c.Key...)
 	case RewindClock:
 		w.writeInt(c.ToUnixMs)
 	case SetInstallation:
@@ -530,6 +534,9 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 			f.MaxDeadLetters = r.readUint()
 		}
 		c = f
+	case opMarkLost:
+		c = MarkLost{Key: r.buf}
+		r.buf = nil
 	case opRewindClock:
 		c = RewindClock{ToUnixMs: r.readInt()}
 	case opSetInstallation:

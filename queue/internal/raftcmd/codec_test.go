@@ -26,6 +26,7 @@ func sampleCommands() []Command {
 		SetOverride{Function: "a", Replicas: -1, UntilUnixMs: 3},
 		CollectGarbage{FinishedBeforeUnixMs: 1, DeadBeforeUnixMs: 2, MaxFinishedCalls: 3, Limit: 4},
 		SetInstallation{ID: "x"},
+		MarkLost{Key: []byte{7: 1}},
 		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
 			NotBeforeUnixMs: 1, ExpireUnixMs: -2, ResponseRetentionMs: 3, Key: "k", RequestHash: Hash{4, 15: 5},

@@ -259,6 +259,10 @@ type CollectGarbage struct {
 	Limit uint32
 }
 
+// MarkLost records that no member has an intact copy of the payload or part with this key in fsm.BucketPayload.
+// Reading it then fails, but it no longer counts as damage. The command requires Version8.
+type MarkLost struct{ Key []byte }
+
 // SetInstallation sets the installation ID, which distinguishes this cluster's data from that of other
 // SlimFaas installations. Only the first such command has an effect.
 type SetInstallation struct{ ID string }

@@ -226,32 +226,6 @@ func (a *applier) readMachine(read func(*fsm.Machine)) {
 	read(a.machine)
 }
 
-// readPayload returns the payload of a call. Corruption stops the node, so that corrupt data is never served.
-func (a *applier) readPayload(seq uint64) ([]byte, error) {
-	return a.readFromStore(func() ([]byte, error) { return a.store.Payload(seq) })
-}
-
-// readPart is like readPayload, for one part of a large request body that is stored in numbered parts.
-func (a *applier) readPart(seq uint64, number uint32) ([]byte, error) {
-	return a.readFromStore(func() ([]byte, error) { return a.store.BodyPart(seq, number) })
-}
-
-// readFromStore calls read, retries it if a commit may be in progress, and stops the node on corruption.
-func (a *applier) readFromStore(read func() ([]byte, error)) ([]byte, error) {
-	payload, err := read()
-	if errors.Is(err, statestore.ErrNotFound) {
-		// The machine may know a call whose operations are still on their way into the store.
-		a.commitMu.Lock()
-		payload, err = read()
-		a.commitMu.Unlock()
-	}
-	if errors.Is(err, statestore.ErrDamaged) {
-		a.failed.Store(true)
-		a.failNode(err)
-	}
-	return payload, err
-}
-
 // Snapshot returns a snapshot that refers to the store's file. Its Persist method flushes that file.
 func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed.Load() {

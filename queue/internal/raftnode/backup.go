@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -20,7 +21,7 @@ type BackupStream struct {
 }
 
 // Backup returns a copy of the state that contains everything committed before the call. It does not compact
-// the log. It fails with ErrNotLeader, or with an error from flushing the state.
+// the log. It fails with ErrNotLeader, or with an error from flushing or verifying the state.
 func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	if err := n.ReadBarrier(ctx); err != nil {
 		return nil, err
@@ -29,7 +30,7 @@ func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	if n.applier.failed.Load() {
 		return nil, errNodeFailed // a node's state must not be backed up after a fatal error
 	}
-	snapshot, err := n.store.Snapshot(statestore.ForBackup) // needs no context, because it waits only for the local disk
+	snapshot, err := n.verifiedSnapshot()
 	if err != nil {
 		return nil, fmt.Errorf("making a snapshot: %w", err)
 	}
@@ -42,4 +43,25 @@ func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	}
 	backup.ReadCloser = logstore.StreamSnapshot(snapshot)
 	return backup, nil
+}
+
+// verifiedSnapshot returns a snapshot for a backup, after repairing its payloads. If it finds that some are lost, it
+// fails once, so that the operator learns of that before an older backup is replaced.
+func (n *Node) verifiedSnapshot() (*statestore.Snapshot, error) {
+	var lost []string
+	snapshot, err := n.store.Snapshot(statestore.ForBackup)
+	for round := 0; err != nil && round < maxRepairRounds; round++ {
+		names, repairErr := n.repair(err)
+		if repairErr != nil {
+			return nil, n.withAdvice(repairErr)
+		}
+		lost = append(lost, names...)
+		snapshot, err = n.store.Snapshot(statestore.ForBackup)
+	}
+	if err != nil || len(lost) == 0 {
+		return snapshot, err
+	}
+	snapshot.Release()
+	return nil, fmt.Errorf("%s: %w. Keep your earlier backups, which may have it, and repeat this command to back up "+
+		"everything else", joinNames(slices.Compact(lost)), statestore.ErrLost)
 }

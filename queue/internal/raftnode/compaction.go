@@ -24,6 +24,7 @@ const (
 func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 	firstReferencedIndex, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
 	if err != nil {
+		n.stopIfDamaged(err)
 		return 0, err
 	}
 	if firstReferencedIndex != 0 && firstReferencedIndex <= compactUpTo {
@@ -32,9 +33,25 @@ func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 		keepBytes := min(max(n.config.TrailingBytes, maxLogToPayloadRatio*referencedBytes), n.config.MaxPayloadLogBytes)
 		compactUpTo = min(compactUpTo, max(firstReferencedIndex, n.diskLog.TailStartIndex(keepBytes))-1)
 	}
-	err = n.store.CopyPayloadsFromLog(compactUpTo)
-	if errors.Is(err, statestore.ErrDamaged) {
-		n.fail(err) // stop the node now, instead of when the corrupt payload is next read
-	}
+	err = n.copyPayloadsFromLog(compactUpTo)
+	n.stopIfDamaged(err)
 	return compactUpTo, err
+}
+
+// copyPayloadsFromLog copies payloads into the state, and repairs them if necessary. One that cannot be repaired now
+// is copied with its damage, because the log would otherwise grow without bounds.
+func (n *Node) copyPayloadsFromLog(upTo uint64) error {
+	for round := 0; ; round++ {
+		err := n.store.CopyPayloadsFromLog(upTo)
+		damage, ok := errors.AsType[*statestore.PayloadError](err)
+		if !ok || round == maxRepairRounds {
+			return err
+		}
+		if err := n.store.DetachFromLog(damage.Keys[0]); err != nil {
+			return err
+		}
+		if n.addresses.raftInstance.Load() != nil { // nil while the node starts
+			_, _ = n.repair(damage) // repair logs its errors
+		}
+	}
 }

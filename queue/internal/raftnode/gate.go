@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"bytes"
 	"errors"
 	"sync/atomic"
 
@@ -31,6 +32,9 @@ type admissionGate struct {
 // HandleStatusRequest implements transport.Gate. Nodes exchange status reports in pre-vote requests for term
 // 0, which Raft itself never sends.
 func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
+	if request, ok := bytes.CutPrefix(req.Addr, []byte(copyRequestPrefix)); ok {
+		return g.node.handleCopyRequest(raft.ServerID(req.ID), request)
+	}
 	return g.node.peerCoordinator.handleStatusRequest(req)
 }
 

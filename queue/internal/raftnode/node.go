@@ -11,6 +11,7 @@ package raftnode
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -71,6 +72,7 @@ type Node struct {
 	dutyRunner   *leaderDutyRunner  // runs the OnLeading functions
 	leaderChecks sharedLeaderChecks // lets concurrent reads share one check of leadership
 	membershipMu sync.Mutex         // serializes membership changes, including their I/O
+	damage       damageTracker
 
 	fatalErr chan error // buffered; receives the first fatal error
 	failOnce sync.Once
@@ -100,6 +102,7 @@ func Open(config Config) (_ *Node, err error) {
 		if err == nil {
 			return
 		}
+		err = n.withAdvice(err)
 		n.cancelLifetime()
 		for i := len(closers) - 1; i >= 0; i-- {
 			err = errors.Join(err, closers[i]())
@@ -170,6 +173,7 @@ func Open(config Config) (_ *Node, err error) {
 	})
 	closers = append(closers, n.network.Close)
 	n.gate = &admissionGate{node: n}
+	n.snapshots.OnStateError = func(err error) { _, _ = n.repair(err) } // repair logs its errors
 	n.transport = transport.NewGuardedTransport(n.lifetime, n.network, transport.Options{
 		Gate: n.gate, Raft: n.addresses.raftInstance.Load, ElectionTimeout: config.ElectionTimeout,
 	})
@@ -249,6 +253,7 @@ func (n *Node) recordIfDiskError(err error) {
 // fail reports a fatal error on the FatalError channel. Only the first call has an effect.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
+		err = n.withAdvice(err)
 		n.log.Error("queue node failed", "err", err)
 		n.fatalErr <- err
 		n.recordIfDiskError(err)
@@ -288,8 +293,16 @@ func (n *Node) stop(ctx context.Context) error {
 func (n *Node) View(read func(*fsm.Machine)) { n.applier.readMachine(read) }
 
 // Payload returns the payload of the call with this sequence number, or statestore.ErrNotFound if it was
-// deleted.
-func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayload(seq) }
+// deleted. It first repairs a damaged payload, and fails with statestore.ErrLost if no member has an intact copy, or
+// with statestore.ErrDamaged while that is unknown. It must not be called from View or OnChange.
+func (n *Node) Payload(seq uint64) ([]byte, error) {
+	read := func() ([]byte, error) { return n.store.Payload(seq) }
+	payload, err := read()
+	if err != nil {
+		return n.recoverRead(err, binary.BigEndian.AppendUint64(nil, seq), read)
+	}
+	return payload, nil
+}
 
 // LogStats returns what this node has written to its log since it started.
 func (n *Node) LogStats() LogStats { return n.writeStatsLog.Stats() }
@@ -303,9 +316,14 @@ func (n *Node) PayloadBytesInLog() int64 {
 }
 
 // BodyPart returns one numbered part of a large request body, which is identified by its sequence number. It
-// returns statestore.ErrNotFound if the body was deleted.
+// fails like Payload.
 func (n *Node) BodyPart(seq uint64, number uint32) ([]byte, error) {
-	return n.applier.readPart(seq, number)
+	read := func() ([]byte, error) { return n.store.BodyPart(seq, number) }
+	part, err := read()
+	if err != nil {
+		return n.recoverRead(err, fsm.PartKey(seq, number), read)
+	}
+	return part, nil
 }
 
 // OnChange registers a function that is called after every applied entry, in order, with the entry's index

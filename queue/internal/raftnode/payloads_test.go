@@ -77,7 +77,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	checkPayloads(n, 1, calls)
 }
 
-func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
+func TestCorruptPayloadIsMarkedAsLostDuringCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	payload := bytes.Repeat([]byte("a payload that is easily found "), 10)
@@ -104,10 +104,10 @@ func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.takeSnapshot(); err == nil { // errors.Is would not work here, because Raft does not wrap the cause
-		t.Error("the log was compacted past a corrupt payload")
+	if err := n.takeSnapshot(); err != nil {
+		t.Error(err)
 	}
-	if err := <-n.FatalError(); !errors.Is(err, statestore.ErrDamaged) {
+	if _, err := n.store.Payload(1); !errors.Is(err, statestore.ErrLost) {
 		t.Error(err)
 	}
 }

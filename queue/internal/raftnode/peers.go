@@ -74,7 +74,7 @@ func newPeerCoordinator(n *Node) *peerCoordinator {
 		return p
 	}
 	// The saved records start out in FormerPeers. Each is used again once its node appears in the membership.
-	if err := json.Unmarshal(raw, &p.admission.FormerPeers); err != nil {
+	if p.admission.FormerPeers, err = decodePeerRecords(raw); err != nil {
 		n.log.Warn("failed to read the saved peer records; they will be rebuilt", "err", err)
 	}
 	return p
@@ -457,7 +457,7 @@ func (p *peerCoordinator) saveRecords() {
 	if !changed {
 		return
 	}
-	raw, err := json.Marshal(records)
+	raw, err := encodePeerRecords(records)
 	if err == nil {
 		err = disk.ReplaceFile(p.filePath(), raw)
 	}

@@ -144,7 +144,7 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	}
 }
 
-func TestCorruptPayloadStopsNodeInsteadOfBeingServed(t *testing.T) {
+func TestCorruptPayloadIsLostInsteadOfBeingServed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	payload := []byte("a payload that is easily found")
@@ -160,12 +160,11 @@ func TestCorruptPayloadStopsNodeInsteadOfBeingServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.start(0)
-	if got, err := n.Payload(1); !errors.Is(err, statestore.ErrDamaged) || got != nil {
+	c.waitForLeader()
+	if got, err := n.Payload(1); !errors.Is(err, statestore.ErrLost) || got != nil {
 		t.Fatalf("%q, %v", got, err)
 	}
-	if err := <-n.FatalError(); !errors.Is(err, statestore.ErrDamaged) {
-		t.Fatal(err)
-	}
+	c.mustPropose(acceptCallCommands(2, payload))
 }
 
 func TestRecoverFromSingleNode(t *testing.T) {
@@ -272,7 +271,7 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 			if err == nil {
 				_ = n.Stop(t.Context())
 			}
-			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "queue rejoin ") {
+			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "queue backup --salvage ") {
 				t.Errorf("%s, %s: %v", kind, situation, err)
 			}
 		}

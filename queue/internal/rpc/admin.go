@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -400,6 +401,8 @@ func (a *Admin) toRPCError(err error) error {
 		return connect.NewError(connect.CodeAborted, err)
 	case errors.Is(err, ErrOutcomeUnknown):
 		return connect.NewError(connect.CodeUnknown, err)
+	case errors.Is(err, statestore.ErrDamaged), errors.Is(err, statestore.ErrLost):
+		return connect.NewError(connect.CodeFailedPrecondition, err) // a retry would hide the message
 	default:
 		return connect.NewError(connect.CodeUnavailable, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -96,6 +97,9 @@ func (s *Server) ReadPayload(
 			return connect.NewError(connect.CodeCanceled, ctx.Err())
 		}
 		data, err := s.config.Node.BodyPart(body.Seq, n)
+		if errors.Is(err, statestore.ErrLost) {
+			return connect.NewError(connect.CodeDataLoss, statestore.ErrLost)
+		}
 		if err != nil {
 			if s.runningAttemptBody(id, r.Msg.GetFence()) == nil {
 				return errAttemptNotRunning

@@ -11,6 +11,7 @@ import (
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -86,6 +87,8 @@ func (s *Server) ReadFile(
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, statestore.ErrLost):
+		return connect.NewError(connect.CodeDataLoss, statestore.ErrLost)
 	case errors.Is(err, dataapi.ErrFileGone):
 		return connect.NewError(connect.CodeNotFound, err)
 	}

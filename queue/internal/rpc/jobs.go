@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"connectrpc.com/connect"
 
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -108,7 +110,9 @@ func (s *Server) GetRun(
 	}
 	if seq := run.GetOutputSeq(); seq > 0 { // the output is stored apart from the run
 		run.Output, err = s.config.Node.Payload(seq)
-		if err != nil {
+		if errors.Is(err, statestore.ErrLost) {
+			run.Detail = strings.TrimSpace(run.GetDetail() + " (the output is lost, because it was damaged on disk)")
+		} else if err != nil {
 			return nil, s.toRPCError(err)
 		}
 		run.OutputSeq = 0

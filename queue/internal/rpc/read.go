@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -141,6 +142,9 @@ func (s *Server) GetResult(
 	}
 	// Answer is the protocol's name for the function's stored response.
 	resp.Answer, err = s.config.Node.Payload(call.ResponseSeq)
+	if errors.Is(err, statestore.ErrLost) {
+		return nil, connect.NewError(connect.CodeDataLoss, statestore.ErrLost)
+	}
 	if err != nil {
 		var current fsm.Call
 		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })

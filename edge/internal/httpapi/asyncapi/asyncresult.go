@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -83,6 +84,11 @@ func (a Routes) serveCallResult(w http.ResponseWriter, r *http.Request, info *ht
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
 	response, err := a.GetResult(ctx, &wire.GetResultRequest{Id: id[:]})
+	if errors.Is(err, queueclient.ErrContentLost) {
+		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL,
+			"The stored response is lost, because it was damaged on the queue's disks."))
+		return
+	}
 	if err != nil {
 		a.writeReadErrorOrAbort(w, r, id, err)
 		return

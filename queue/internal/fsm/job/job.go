@@ -120,6 +120,9 @@ func (s *State) Jobs() map[string]*Job { return s.jobs }
 // UnfinishedCount returns the number of queued and active runs.
 func (j *Job) UnfinishedCount() int { return len(j.Queued) + len(j.Active) }
 
+// Epoch returns the highest scaler epoch seen.
+func (s *State) Epoch() uint64 { return s.highestEpoch }
+
 // EncodeCommand encodes a change as a Raft log command.
 func EncodeCommand(c *wire.JobChange) (raftcmd.Command, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)

@@ -12,6 +12,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/boltfile"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
@@ -84,7 +85,7 @@ func (d *DiskLog) FsyncsPerAppend() uint64 { return d.fsyncsPerAppend }
 func (d *DiskLog) Close() error {
 	err := d.bolt.Close()
 	if d.segments != nil {
-		err = errors.Join(err, d.segments.Close())
+		err = errors.Join(err, d.segments.SealAndClose())
 	}
 	return err
 }
@@ -93,6 +94,9 @@ func (d *DiskLog) Close() error {
 // first. bbolt may panic or fault on a corrupt file; OpenDiskLog turns that into an error.
 func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 	defer RecoverCorruption(&err)()
+	if err := boltfile.Check(filepath.Join(dir, BoltFile), checkBoltItem); err != nil {
+		return nil, wrapStructureError(err)
+	}
 	d := &DiskLog{}
 	d.bolt, err = raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.RaftLogBoltOptions(),
@@ -106,7 +110,10 @@ func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 			err = errors.Join(err, d.Close())
 		}
 	}()
-	segments, err := wal.Open(filepath.Join(dir, SegmentsDir), newestSegmentStore{d.bolt})
+	if kind != LogBolt {
+		d.StableStore = &checkedStableStore{StableStore: d.bolt, path: filepath.Join(dir, BoltFile)}
+	}
+	segments, err := wal.Open(filepath.Join(dir, SegmentsDir), newestSegmentStore{d.StableStore})
 	if errors.Is(err, wal.ErrMissing) {
 		return nil, fmt.Errorf("opening the raft log: %w: %w", admission.ErrLostLog, err)
 	}
@@ -169,7 +176,7 @@ func migrateToSegments(src *raftboltdb.BoltStore, dst segmentLog) error {
 
 // newestSegmentStore keeps the first index of the newest segment in raft.db. Without this record, a log that
 // had lost its newest segment file would just look shorter.
-type newestSegmentStore struct{ bolt *raftboltdb.BoltStore }
+type newestSegmentStore struct{ bolt raft.StableStore }
 
 var keyNewestSegment = []byte("NewestSegment")
 

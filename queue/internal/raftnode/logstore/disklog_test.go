@@ -103,7 +103,7 @@ func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	boltLog := openTestLog(t, dir, LogBolt)
-	if err := errors.Join(boltLog.StoreLogs(makeEntries(3, 12)), boltLog.SetUint64([]byte("CurrentTerm"), 4),
+	if err := errors.Join(boltLog.StoreLogs(makeEntries(3, 12)), NewOfflineLog(boltLog).SetUint64([]byte("CurrentTerm"), 4),
 		boltLog.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	if got := verifyAndListIndexes(t, migratedLog); len(got) != 10 || got[0] != 3 {
 		t.Errorf("entries %v", got)
 	}
-	if term, err := migratedLog.GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
+	if term, err := NewOfflineLog(migratedLog).GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
 		t.Errorf("term %d, %v", term, err)
 	}
 	if firstInBolt, err := migratedLog.bolt.FirstIndex(); err != nil || firstInBolt != 0 {

@@ -40,6 +40,8 @@ type SnapshotStore struct {
 	// StateStore must be set before the SnapshotStore is passed to Raft. It is not a constructor argument,
 	// because opening the state store requires LatestIndex.
 	StateStore *statestore.Store
+	// OnStateError is called when the state cannot be read for a lagging node. Raft then tries again.
+	OnStateError func(error)
 
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
@@ -60,7 +62,7 @@ type snapshotRecord struct {
 
 // OpenSnapshotStore reads the snapshot record in dir, if there is one.
 func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) {
-	s := &SnapshotStore{dir: dir, log: log}
+	s := &SnapshotStore{dir: dir, log: log, OnStateError: func(error) {}}
 	content, err := os.ReadFile(s.recordPath())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
@@ -125,6 +127,7 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	snapshot, err := s.StateStore.Snapshot(statestore.ForFollower)
 	if err != nil {
+		s.OnStateError(err)
 		return nil, nil, err
 	}
 	if snapshot.Index() < meta.Index { // cannot happen: the state was made durable before the snapshot was recorded
@@ -132,7 +135,7 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLogGap)
 	}
 	meta.Size = snapshot.Size()
-	return &meta, StreamSnapshot(snapshot), nil
+	return &meta, streamSnapshot(snapshot, s.OnStateError), nil
 }
 
 type emptyReader struct{}
@@ -147,12 +150,19 @@ type snapshotStream struct {
 
 // StreamSnapshot returns a reader of the encoded snapshot, and releases the snapshot when the reader is done.
 func StreamSnapshot(snapshot *statestore.Snapshot) io.ReadCloser {
+	return streamSnapshot(snapshot, func(error) {})
+}
+
+func streamSnapshot(snapshot *statestore.Snapshot, onError func(error)) io.ReadCloser {
 	r, w := io.Pipe()
 	s := &snapshotStream{PipeReader: r}
 	s.writer.Go(func() {
-		defer snapshot.Release()
 		_, err := snapshot.WriteTo(w)
 		_ = w.CloseWithError(err) // never fails
+		snapshot.Release()
+		if err != nil {
+			onError(err)
+		}
 	})
 	return s
 }

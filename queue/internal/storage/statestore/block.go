@@ -211,8 +211,17 @@ func isLive(bits []byte, i int) bool { return bits[i/8]&(1<<(i%8)) != 0 }
 // get returns the value of a key, without copying it out of bbolt's memory. It fails with ErrNotFound or
 // ErrDamaged.
 func (l blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
+	stored, err := l.getStored(tx, key)
+	if err != nil {
+		return nil, err
+	}
+	return verifyChecksum(l.bucket, key, stored)
+}
+
+// getStored is like get, but returns the value unverified and followed by its checksum.
+func (l blockLayout) getStored(tx *bbolt.Tx, key []byte) ([]byte, error) {
 	if stored := l.standaloneBucket(tx).Get(key); stored != nil {
-		return verifyChecksum(l.bucket, key, stored)
+		return stored, nil
 	}
 	if len(key) != seqKeySize { // a longer key names one part of a large request body, which is always standalone
 		return nil, ErrNotFound
@@ -231,19 +240,23 @@ func (l blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
 	if !isLive(bits, i) {
 		return nil, ErrNotFound
 	}
-	return verifyChecksum(l.bucket, key, b.storedValue(i))
+	return b.storedValue(i), nil
 }
 
 // forEach yields every key and value in key order, merging blocks and standalone values. It verifies their
 // checksums.
 func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) error {
-	verifyAndYield := func(key, stored []byte) error {
+	return l.forEachStored(tx, func(key, stored []byte) error {
 		value, err := verifyChecksum(l.bucket, key, stored)
 		if err != nil {
 			return err
 		}
 		return yield(key, value)
-	}
+	})
+}
+
+// forEachStored is like forEach, but yields each value unverified and followed by its checksum.
+func (l blockLayout) forEachStored(tx *bbolt.Tx, yield func(key, stored []byte) error) error {
 	cursor := l.standaloneBucket(tx).Cursor()
 	standaloneKey, stored := cursor.First()
 	err := tx.Bucket(l.blocksBucketName).ForEach(func(key, value []byte) error {
@@ -261,18 +274,18 @@ func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) 
 			}
 			key := seqKey(b.seqAt(i))
 			for ; standaloneKey != nil && bytes.Compare(standaloneKey, key) < 0; standaloneKey, stored = cursor.Next() {
-				if err := verifyAndYield(standaloneKey, stored); err != nil {
+				if err := yield(standaloneKey, stored); err != nil {
 					return err
 				}
 			}
-			if err := verifyAndYield(key, b.storedValue(i)); err != nil {
+			if err := yield(key, b.storedValue(i)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	for ; err == nil && standaloneKey != nil; standaloneKey, stored = cursor.Next() {
-		err = verifyAndYield(standaloneKey, stored)
+		err = yield(standaloneKey, stored)
 	}
 	return err
 }
@@ -353,8 +366,11 @@ func (w *writeTx) insertValues(layout blockLayout, packable, standalone []seqVal
 		}
 		if n < minBlockValues {
 			standalone = append(standalone, packable[:n]...)
-		} else if err := blocks.Put(layout.newBlock(packable[:n], w.arena)); err != nil {
-			return fmt.Errorf("writing a block: %w", err)
+		} else {
+			key, value := layout.newBlock(packable[:n], w.arena)
+			if err := w.setItem(blocks, layout.blocksChecksumID, key, value); err != nil {
+				return fmt.Errorf("writing a block: %w", err)
+			}
 		}
 		packable = packable[n:]
 	}
@@ -462,17 +478,18 @@ func (w *writeTx) applyRemoval(layout blockLayout, r removalPlan) error {
 	standaloneBucket, blocks, live := layout.standaloneBucket(w.tx), w.tx.Bucket(layout.blocksBucketName),
 		w.tx.Bucket(layout.liveBitsBucketName)
 	for _, seq := range r.standalone {
-		if err := standaloneBucket.Delete(seqKey(seq)); err != nil {
+		if err := w.setItem(standaloneBucket, layout.bucket, seqKey(seq), nil); err != nil {
 			return fmt.Errorf("removing the value at %d: %w", seq, err)
 		}
 	}
 	for _, key := range r.dissolved {
-		if err := errors.Join(blocks.Delete(key), live.Delete(key)); err != nil {
+		if err := errors.Join(w.setItem(blocks, layout.blocksChecksumID, key, nil),
+			w.setItem(live, layout.liveBitsChecksumID, key, nil)); err != nil {
 			return fmt.Errorf("removing the block at %x: %w", key, err)
 		}
 	}
 	for _, item := range r.survivors {
-		if err := standaloneBucket.Put(seqKey(item.seq), item.value); err != nil {
+		if err := w.setItem(standaloneBucket, layout.bucket, seqKey(item.seq), item.value); err != nil {
 			return fmt.Errorf("moving the value at %d out of its block: %w", item.seq, err)
 		}
 	}

@@ -132,22 +132,36 @@ func (s *Store) awaitAndSealLayer() *layer {
 }
 
 // writeLayer writes a layer in one synced transaction.
-func (s *Store) writeLayer(l *layer) (err error) {
-	s.dbMu.RLock()
-	defer s.dbMu.RUnlock()
-	defer recoverBoltPanic(&err)
+func (s *Store) writeLayer(l *layer) error {
 	defer s.arena.reset()
-	var w writeTx
-	err = s.db.Update(func(tx *bbolt.Tx) error {
-		w = writeTx{tx: tx, arena: &s.arena, referenceFloor: s.referenceFloor()}
+	return s.update(&s.arena, func(w *writeTx) error {
 		for i := range fsm.Bucket(fsm.NumBuckets) {
 			if err := w.writeBucket(i, l.bySeq[i].sorted(), l.byName[i]); err != nil {
 				return err
 			}
 		}
-		return putMeta(tx, keyApplied, l.appliedIndex)
+		return putMeta(w.tx, keyApplied, l.appliedIndex)
+	})
+}
+
+// update calls write in a synced transaction, whose values are allocated from valueArena.
+func (s *Store) update(valueArena *arena, write func(*writeTx) error) (err error) {
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a damaged offset may point outside the file
+	defer recoverBoltPanic(&err)
+	var w writeTx
+	var txID int64
+	err = s.db.Update(func(tx *bbolt.Tx) error {
+		txID = int64(tx.ID())
+		if txID <= s.lastTxID.Load() {
+			return errOutdatedTx
+		}
+		w = writeTx{tx: tx, arena: valueArena, referenceFloor: s.referenceFloor()}
+		return w.withTotals(write)
 	})
 	if err == nil {
+		s.lastTxID.Store(txID)
 		s.referencedBytes.Add(w.referencedBytesDelta)
 	}
 	return err
@@ -161,6 +175,7 @@ type writeTx struct {
 	// entry instead of being copied. maxLogIndex forbids all references.
 	referenceFloor       uint64
 	referencedBytesDelta int64 // change in the total size of referenced payloads
+	totals               totals
 }
 
 // maxLogIndex is higher than the index of any entry.
@@ -225,13 +240,11 @@ func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 
 // put stores a value in b, or deletes the key if the value is nil. checksumID identifies b in the value's
 // checksum. The caller may reuse key afterwards.
-func (w *writeTx) put(b *bbolt.Bucket, checksumID fsm.Bucket, key, value []byte) (err error) {
-	if value == nil {
-		err = b.Delete(key)
-	} else {
-		err = b.Put(key, w.arena.copyWithChecksum(checksumID, key, value))
+func (w *writeTx) put(b *bbolt.Bucket, checksumID fsm.Bucket, key, value []byte) error {
+	if value != nil {
+		value = w.arena.copyWithChecksum(checksumID, key, value)
 	}
-	if err != nil {
+	if err := w.setItem(b, checksumID, key, value); err != nil {
 		return fmt.Errorf("writing key %x of bucket %d: %w", key, checksumID, err)
 	}
 	return nil
@@ -242,7 +255,7 @@ func verifyChecksum(b fsm.Bucket, key, stored []byte) ([]byte, error) {
 	checksumOffset := len(stored) - checksumSize
 	if checksumOffset < 0 ||
 		binary.BigEndian.Uint32(stored[checksumOffset:]) != valueChecksum(b, key, stored[:checksumOffset]) {
-		return nil, fmt.Errorf("checking key %x of bucket %d: %w", key, b, ErrDamaged)
+		return nil, checksumError(b, key, stored)
 	}
 	return stored[:checksumOffset:checksumOffset], nil
 }

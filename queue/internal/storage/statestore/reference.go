@@ -165,7 +165,7 @@ func (w *writeTx) addReferences(values []seqValue) error {
 
 func (w *writeTx) putReferences(b *bbolt.Bucket, key, list []byte) error {
 	stored := binary.BigEndian.AppendUint32(list, valueChecksum(referencesChecksumID, key, list))
-	if err := b.Put(key, stored); err != nil {
+	if err := w.setItem(b, referencesChecksumID, key, stored); err != nil {
 		return fmt.Errorf("writing references at %x: %w", key, err)
 	}
 	return nil
@@ -208,7 +208,7 @@ func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error)
 	}
 	for _, update := range updatedLists {
 		if len(update.value) == 0 {
-			err = b.Delete(update.key)
+			err = w.setItem(b, referencesChecksumID, update.key, nil)
 		} else {
 			err = w.putReferences(b, update.key, update.value)
 		}
@@ -259,11 +259,13 @@ func (s *Store) FirstReferenceAndTotalBytes() (firstIndex uint64, totalBytes int
 }
 
 // countAndCheckReferences totals the referenced bytes, and checks that the log still has the referenced entries.
+// It is the first transaction on a newly opened file.
 func (s *Store) countAndCheckReferences() (err error) {
 	defer recoverBoltPanic(&err)
 	var size int64
 	var firstReferenced, lastReferenced uint64
 	err = s.db.View(func(tx *bbolt.Tx) error {
+		s.lastTxID.Store(int64(tx.ID()))
 		return tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
 			list, err := parseReferenceList(key, stored)
 			if err != nil {
@@ -321,16 +323,11 @@ func (s *Store) copyAllFromLog(upTo uint64) error {
 // copyBatchFromLog copies one batch of payloads from entries up to upTo into the file. hasMore reports
 // whether any remain.
 func (s *Store) copyBatchFromLog(upTo uint64) (hasMore bool, err error) {
-	s.dbMu.RLock()
-	defer s.dbMu.RUnlock()
-	defer recoverBoltPanic(&err)
-	w := writeTx{arena: &arena{}}
-	err = s.db.Update(func(tx *bbolt.Tx) error {
-		w.tx, w.referencedBytesDelta, hasMore = tx, 0, false
+	err = s.update(&arena{}, func(w *writeTx) error {
 		var keys [][]byte
 		var values []seqValue
 		size := 0
-		b := tx.Bucket(bucketReferences)
+		b := w.tx.Bucket(bucketReferences)
 		c := b.Cursor()
 		for key, stored := c.First(); key != nil; key, stored = c.Next() {
 			list, err := parseReferenceList(key, stored)
@@ -356,16 +353,13 @@ func (s *Store) copyBatchFromLog(upTo uint64) (hasMore bool, err error) {
 			keys = append(keys, bytes.Clone(key))
 		}
 		for _, key := range keys {
-			if err := b.Delete(key); err != nil {
+			if err := w.setItem(b, referencesChecksumID, key, nil); err != nil {
 				return fmt.Errorf("removing references at %x: %w", key, err)
 			}
 		}
 		w.referencedBytesDelta = -int64(size)
 		return w.writePayloads(values)
 	})
-	if err == nil {
-		s.referencedBytes.Add(w.referencedBytesDelta)
-	}
 	return hasMore, err
 }
 
@@ -378,7 +372,7 @@ func (s *Store) readFromLog(r reference, value []byte) error {
 		return err
 	}
 	if valueChecksum(fsm.BucketPayload, seqKey(r.seq), value) != r.checksum {
-		return fmt.Errorf("checking the payload at %d in entry %d of the log: %w", r.seq, r.index, ErrDamaged)
+		return fmt.Errorf("in entry %d of the log: %w", r.index, &PayloadError{Keys: [][]byte{seqKey(r.seq)}})
 	}
 	return nil
 }

@@ -44,6 +44,7 @@ const (
 // Snapshot is a consistent view of the state at one index. Call Release promptly, because the file cannot
 // reuse freed pages until then.
 type Snapshot struct {
+	store   *Store
 	tx      *bbolt.Tx
 	index   uint64
 	purpose SnapshotPurpose
@@ -52,6 +53,9 @@ type Snapshot struct {
 // Snapshot returns a snapshot of everything committed so far. It first completes the state file: it flushes
 // the in-memory write buffers (layers), and copies in the payloads for which the file holds only a reference
 // into the Raft log. The file's contents are not streamed until WriteTo.
+//
+// A backup is verified at once, as by Verify. A snapshot for a follower is verified by WriteTo once its header has been
+// read, because Raft keeps opening snapshots for a follower that is down.
 func (s *Store) Snapshot(purpose SnapshotPurpose) (*Snapshot, error) {
 	s.addPendingSnapshots(1)
 	defer s.addPendingSnapshots(-1)
@@ -68,11 +72,16 @@ func (s *Store) Snapshot(purpose SnapshotPurpose) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("beginning a snapshot: %w", err)
 	}
+	if purpose == ForBackup {
+		if err := s.verifyTx(tx); err != nil {
+			return nil, errors.Join(err, tx.Rollback())
+		}
+	}
 	index, err := getMeta(tx, keyApplied)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("beginning a snapshot: %w", err), tx.Rollback())
 	}
-	return &Snapshot{tx: tx, index: index, purpose: purpose}, nil
+	return &Snapshot{store: s, tx: tx, index: index, purpose: purpose}, nil
 }
 
 // addPendingSnapshots adjusts the number of snapshots being prepared. While there are any, no new references
@@ -100,6 +109,11 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	header = binary.BigEndian.AppendUint64(header, uint64(s.tx.Size()))
 	if _, err := out.Write(header); err != nil {
 		return out.n, fmt.Errorf("writing the snapshot's header: %w", err)
+	}
+	if s.purpose == ForFollower {
+		if err := s.store.verifyTx(s.tx); err != nil {
+			return out.n, err
+		}
 	}
 	if _, err := s.tx.WriteTo(out); err != nil {
 		return out.n, fmt.Errorf("writing the snapshot: %w", err)
@@ -217,18 +231,23 @@ func (i *IncomingSnapshot) Finish(index uint64) error {
 
 func (i *IncomingSnapshot) path() string { return i.store.path(incomingFile) }
 
-// writeIndex sets the applied index in the received file.
+// writeIndex sets the applied index in the received file. It first verifies a leader's state, because an older
+// leader sends it unchecked.
 func (i *IncomingSnapshot) writeIndex(index uint64) error {
 	db, appliedIndex, err := openState(i.path())
 	if err != nil {
 		return err
 	}
 	if i.purpose == ForFollower {
+		if err := db.View(i.store.verifyTx); err != nil {
+			return errors.Join(fmt.Errorf("the leader's %w: %w", ErrInvalidSnapshot, err), db.Close())
+		}
 		index = max(index, appliedIndex)
 	}
-	if index != appliedIndex {
-		err = db.Update(func(tx *bbolt.Tx) error { return putMeta(tx, keyApplied, index) })
-	}
+	err = db.Update(func(tx *bbolt.Tx) error {
+		w := writeTx{tx: tx}
+		return w.withTotals(func(*writeTx) error { return putMeta(tx, keyApplied, index) })
+	})
 	return errors.Join(err, db.Close())
 }
 

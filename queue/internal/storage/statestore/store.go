@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,18 +26,20 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/boltfile"
 )
 
 // Errors from opening and reading the store.
 var (
 	// ErrNotFound means that there is no payload with this sequence number.
 	ErrNotFound = errors.New("payload not found")
-	// ErrDamaged means that the file is corrupt. The node must stop, and its directory must be emptied.
-	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it rejoin")
+	// ErrDamaged means that the file is corrupt.
+	ErrDamaged = errors.New("state on disk is damaged")
+	// ErrLost means that a payload was marked as lost.
+	ErrLost = errors.New("the stored content is lost: it was damaged on disk, and no queue node has an intact copy")
 	// ErrLogGap means that the Raft log lacks entries that the state needs: either those that would bring an
 	// old or missing state file up to date, or those that hold payloads to which the file refers.
-	ErrLogGap = errors.New(
-		"state on disk is missing or older than the start of the log: empty this node's data directory and let it rejoin")
+	ErrLogGap = errors.New("state on disk is missing or older than the start of the log")
 	// ErrNewerVersion means that a newer release wrote the file.
 	ErrNewerVersion = errors.New(
 		"state on disk has an unsupported version: run the release that wrote it, or a newer one")
@@ -116,6 +119,8 @@ type Store struct {
 	// it before mu.
 	dbMu sync.RWMutex
 	db   *bbolt.DB
+	// lastTxID is the ID of a recently committed transaction of db. No later one may see an older state.
+	lastTxID atomic.Int64
 
 	mu           sync.Mutex // guards the fields below
 	changed      sync.Cond  // broadcast when any of them changes
@@ -240,6 +245,9 @@ func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 // openState opens a state file, creates any missing buckets, and returns the file's applied index.
 func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 	defer recoverBoltPanic(&err)
+	if err := boltfile.Check(path, nil); err != nil {
+		return nil, 0, wrapStructureError(err)
+	}
 	db, err := bbolt.Open(path, fileMode, &bbolt.Options{
 		NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout, InitialMmapSize: initialMmapSize,
 	})
@@ -255,6 +263,9 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 		if version > fileVersionWithOrigins {
 			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithOrigins, ErrNewerVersion)
 		}
+		if err := checkBuckets(tx); err != nil {
+			return err
+		}
 		outdated = version < fileVersionBase
 		index, err = getMeta(tx, keyApplied)
 		return err
@@ -268,13 +279,16 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 	return db, index, nil
 }
 
+// baseBuckets returns the buckets that every file has. BucketKindRecords and later ones are created on first use.
+func baseBuckets() [][]byte {
+	return append(slices.Clone(bucketNames[:fsm.BucketKindRecords]), bucketMeta, bucketReferences,
+		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
+		callLayout.liveBitsBucketName)
+}
+
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
-	// BucketKindRecords and later buckets are created on first use. Payloads and call records each have a
-	// bucket of blocks (packed values) and one of bitmaps that mark the values that are not deleted.
-	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKindRecords]), bucketMeta, bucketReferences,
-		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
-		callLayout.liveBitsBucketName) {
+	for _, name := range baseBuckets() {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return fmt.Errorf("making its buckets: %w", err)
 		}
@@ -326,6 +340,9 @@ func RaftLogBoltOptions() *bbolt.Options {
 // memory. It blocks only if the active layer is full while the previous one is still being written. Errors
 // are permanent.
 func (s *Store) Commit(index uint64, ops []fsm.Op) error {
+	if err := s.applyLostMarks(ops); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.active.isFull() && s.err == nil && !s.closing {
@@ -338,7 +355,9 @@ func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 		return errors.New("store is closed")
 	}
 	for _, op := range ops {
-		s.active.put(op)
+		if !op.MarksLost {
+			s.active.put(op)
+		}
 	}
 	s.active.appliedIndex, s.appliedIndex = index, index
 	if s.active.isFull() {
@@ -366,7 +385,7 @@ func (s *Store) Flush(index uint64) error {
 	return nil
 }
 
-// Payload returns a copy of the payload with this sequence number, or ErrNotFound or ErrDamaged. A payload is
+// Payload returns a copy of the payload with this sequence number, or ErrNotFound, ErrLost or ErrDamaged. A payload is
 // a byte string, such as a call's request, that the state machine keeps in the store and not in memory.
 func (s *Store) Payload(seq uint64) ([]byte, error) {
 	payload, err := s.lookupPayload(binary.BigEndian.AppendUint64(nil, seq))
@@ -389,13 +408,8 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 			size = uint64(r.length)
 			return err
 		}
-		// A standalone value is stored under its own key and not packed into a block.
-		if stored := payloadLayout.standaloneBucket(tx).Get(key); stored != nil {
-			size = uint64(max(0, len(stored)-checksumSize))
-			return nil
-		}
-		value, err := payloadLayout.get(tx, key)
-		size = uint64(len(value))
+		stored, err := payloadLayout.getStored(tx, key) // a damaged payload is repaired when it is read
+		size = uint64(max(0, len(stored)-checksumSize))
 		return err
 	})
 	if err != nil {
@@ -405,7 +419,7 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 }
 
 // BodyPart returns a copy of one part of a large body. Bodies are stored in parts so that they need not fit in
-// memory. It fails with ErrNotFound or ErrDamaged.
+// memory. It fails with ErrNotFound, ErrLost or ErrDamaged.
 func (s *Store) BodyPart(seq uint64, number uint32) ([]byte, error) {
 	part, err := s.lookupPayload(fsm.PartKey(seq, number))
 	if err != nil {
@@ -455,6 +469,7 @@ func (s *Store) getFromLayers(b fsm.Bucket, key []byte) (value []byte, found boo
 func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a damaged offset may point outside the file
 	defer recoverBoltPanic(&err)
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		storedValue, err := payloadLayout.get(tx, key)
@@ -499,39 +514,41 @@ func (s *Store) ForEachRecord(yield func(fsm.Op) error) (err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
-	err = s.db.View(func(tx *bbolt.Tx) error {
-		for i, name := range bucketNames {
-			b := fsm.Bucket(i)
-			if b == fsm.BucketPayload {
-				continue
-			}
-			if layout, ok := blockLayoutOf(b); ok {
-				if err := layout.forEach(tx, func(key, value []byte) error {
-					return yield(fsm.Op{Bucket: b, Key: key, Value: value})
-				}); err != nil {
-					return err
-				}
-				continue
-			}
-			bucket := tx.Bucket(name)
-			if bucket == nil && b >= fsm.BucketKindRecords {
-				continue
-			}
-			err := bucket.ForEach(func(key, stored []byte) error {
-				value, err := verifyChecksum(b, key, stored)
-				if err != nil {
-					return err
-				}
+	err = s.db.View(func(tx *bbolt.Tx) error { return forEachRecord(tx, yield) })
+	if err != nil {
+		return fmt.Errorf("reading the state: %w", err)
+	}
+	return nil
+}
+
+func forEachRecord(tx *bbolt.Tx, yield func(fsm.Op) error) error {
+	for i, name := range bucketNames {
+		b := fsm.Bucket(i)
+		if b == fsm.BucketPayload {
+			continue
+		}
+		if layout, ok := blockLayoutOf(b); ok {
+			if err := layout.forEach(tx, func(key, value []byte) error {
 				return yield(fsm.Op{Bucket: b, Key: key, Value: value})
-			})
+			}); err != nil {
+				return err
+			}
+			continue
+		}
+		bucket := tx.Bucket(name)
+		if bucket == nil && b >= fsm.BucketKindRecords {
+			continue
+		}
+		err := bucket.ForEach(func(key, stored []byte) error {
+			value, err := verifyChecksum(b, key, stored)
 			if err != nil {
 				return err
 			}
+			return yield(fsm.Op{Bucket: b, Key: key, Value: value})
+		})
+		if err != nil {
+			return err
 		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("reading the state: %w", err)
 	}
 	return nil
 }

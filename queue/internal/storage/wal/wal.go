@@ -46,6 +46,8 @@ var (
 	// ErrFailed means that a write has failed and the disk's contents are unknown. The log must be reopened.
 	ErrFailed = errors.New("a write to the log has failed")
 
+	errClosed = errors.New("the log is closed")
+
 	magic      = [8]byte{'S', 'F', 'L', 'O', 'G', 0, 0, 1}
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
@@ -141,7 +143,7 @@ func (l *Log) Close() error {
 		errs = append(errs, s.file.Close())
 	}
 	l.spares = nil
-	l.segments, l.writeErr = nil, errors.New("the log is closed")
+	l.segments, l.writeErr = nil, errClosed
 	return errors.Join(errs...)
 }
 
