@@ -123,9 +123,9 @@ func (e *edge) registerAsync(streamRoutes *streamapi.Routes) {
 	asyncapi.Register(e.API, asyncapi.Routes{
 		SubmissionBudget: newBudget(), MaxBodyBytes: 1 << 20, MaxKeylessDelay: time.Hour, Log: discardLog,
 		Streams: streamRoutes,
-		Enqueue: func(_ context.Context, _ string, _ *wire.StoredRequest, o message.CallOptions) (string, error) {
+		Enqueue: func(_ context.Context, _ string, _ *wire.StoredRequest, o message.CallOptions) (message.Receipt, error) {
 			e.admittedAs = kindNames[o.CallerKind]
-			return anyID, nil
+			return message.Receipt{ID: anyID}, nil
 		},
 		SubmitOp: func(context.Context, *wire.Op) (*wire.OpResult, error) {
 			return &wire.OpResult{Code: wire.Code_CODE_OK}, nil

@@ -124,7 +124,7 @@ func (a *App) buildServers() {
 		EnqueueStreamed: func(
 			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
 			options message.CallOptions,
-		) (string, error) {
+		) (message.Receipt, error) {
 			return uploader.Enqueue(ctx, function, request, body, options)
 		},
 		SubmitOp: a.submitOp, GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult,

@@ -76,13 +76,13 @@ type Enqueuer struct {
 // used for the same request, Enqueue stores nothing and returns the ID of the first call.
 func (a Enqueuer) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, opts message.CallOptions,
-) (string, error) {
+) (message.Receipt, error) {
 	id, err := callid.New()
 	if err != nil {
-		return "", err
+		return message.Receipt{}, err
 	}
-	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
-		return "", &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
+		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	payload, err := proto.Marshal(request)
 	if err != nil {
@@ -110,10 +110,10 @@ func newAcceptOp(id callid.ID, function string, payload []byte, opts message.Cal
 	}
 }
 
-// submitAcceptOp submits accept to the queue, and converts the outcome to a call ID or a *EnqueueError.
-func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
-	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
-		return "", &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+// submitAcceptOp submits accept to the queue, and converts the outcome to a receipt or a *EnqueueError.
+func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire.Accept) (message.Receipt, error) {
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
+		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	// Only a call that is not delayed, and whose body was not uploaded in parts, can start at once.
 	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
@@ -151,13 +151,13 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_OK:
 		// After a repeated idempotency key, the result carries the ID of the original call.
-		if originalID := result.GetId(); len(originalID) == len(id) {
-			id = callid.ID(originalID)
+		if originalID := result.GetId(); len(originalID) == len(id) && callid.ID(originalID) != id {
+			return message.Receipt{ID: callid.ID(originalID).String(), IsDuplicate: true}, nil
 		}
-		return id.String(), nil
+		return message.Receipt{ID: id.String()}, nil
 	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,
 		wire.Code_CODE_UNAVAILABLE:
-		return "", &EnqueueError{
+		return message.Receipt{}, &EnqueueError{
 			id: id, code: code, reason: result.GetReason(),
 			err: fmt.Errorf("the queue returned %v: %s", code, result.GetDetail()),
 		}

@@ -36,14 +36,14 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 			Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size),
 			Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}},
 		}
-		idText, err := Enqueuer{Submit: q.newClient().Do}.Enqueue(t.Context(), "f", request, message.CallOptions{})
+		receipt, err := Enqueuer{Submit: q.newClient().Do}.Enqueue(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := callid.Parse(idText)
+		id, err := callid.Parse(receipt.ID)
 		if err != nil || string(got.GetId()) != string(id[:]) || got.GetFunction() != "f" ||
 			got.GetSize() != uint64(len(got.GetPayload())) {
-			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", idText, err, got.GetFunction(), len(got.GetPayload()),
+			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", receipt.ID, err, got.GetFunction(), len(got.GetPayload()),
 				got.GetSize())
 		}
 		var decoded wire.StoredRequest
@@ -64,11 +64,11 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil
 	}}
-	id, err := a.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{
+	receipt, err := a.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{
 		Delay: time.Nanosecond, MaxAge: time.Hour, ResultTTL: 90 * time.Second, IdempotencyKey: "k",
 	})
-	if err != nil || id != originalID.String() {
-		t.Errorf("id %s (%v), want that of the first call, %s", id, err, originalID)
+	if err != nil || receipt.ID != originalID.String() || !receipt.IsDuplicate {
+		t.Errorf("got %+v (%v), want a duplicate of %s", receipt, err, originalID)
 	}
 	if got.GetDelayMs() != 1 || got.GetMaxAgeMs() != 3_600_000 || got.GetKeepResultMs() != 90_000 ||
 		got.GetIdempotencyKey() != "k" {

@@ -48,7 +48,7 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	for _, bodySize := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
 		request.Body = make([]byte, bodySize)
-		id, err := Enqueuer{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}.Enqueue(t.Context(), "f", request,
+		call, err := Enqueuer{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}.Enqueue(t.Context(), "f", request,
 			message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -56,11 +56,11 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 		if a := mustReceive(t, "accept", accepts); a.GetRunSession() != 5 {
 			t.Errorf("asked for session %d", a.GetRunSession())
 		}
-		if got, want := mustReceive(t, "call", calls), "POST/x"+string(request.GetBody())+id+"0"; got != want {
+		if got, want := mustReceive(t, "call", calls), "POST/x"+string(request.GetBody())+call.ID+"0"; got != want {
 			t.Errorf("the function got %d bytes, want %d", len(got), len(want))
 		}
 		r := stream.awaitResult()
-		parsed, _ := callid.Parse(id)
+		parsed, _ := callid.Parse(call.ID)
 		checkResult(t, r, &wire.Grant{Id: parsed[:], Fence: 7}, outcomeResponded, 200, "")
 		stream.sendAck(r, wire.Code_CODE_OK)
 	}

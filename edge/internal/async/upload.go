@@ -66,24 +66,26 @@ type Body interface {
 // error and no call is stored.
 func (u *Uploader) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts message.CallOptions,
-) (string, error) {
+) (message.Receipt, error) {
 	id, err := callid.New()
 	if err != nil {
-		return "", err
+		return message.Receipt{}, err
 	}
 	payload, err := proto.Marshal(request)
 	switch {
 	case err != nil:
-		return "", &EnqueueError{id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err)}
+		return message.Receipt{}, &EnqueueError{
+			id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err),
+		}
 	case len(payload) > wire.MaxFrame:
-		return "", &EnqueueError{
+		return message.Receipt{}, &EnqueueError{
 			id: id, code: wire.Code_CODE_TOO_LARGE,
 			err: fmt.Errorf("the request without its body is %d bytes, over the limit of %d", len(payload), wire.MaxFrame),
 		}
 	}
 	session, err := u.awaitSession(ctx)
 	if err != nil {
-		return "", &EnqueueError{
+		return message.Receipt{}, &EnqueueError{
 			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
 		}
 	}
@@ -93,7 +95,7 @@ func (u *Uploader) Enqueue(
 	}
 	if err := up.sendParts(ctx, body); err != nil {
 		up.abortUpload(ctx)
-		return "", err
+		return message.Receipt{}, err
 	}
 	accept := newAcceptOp(id, function, payload, opts)
 	accept.Parts, accept.BodySize, accept.BodySum = up.partCount, up.bytesRead, up.checksum.Sum32()
@@ -101,12 +103,12 @@ func (u *Uploader) Enqueue(
 		hash := message.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
-	callID, err := Enqueuer{Submit: u.Submit}.submitAcceptOp(ctx, id, accept)
+	receipt, err := Enqueuer{Submit: u.Submit}.submitAcceptOp(ctx, id, accept)
 	var refused *EnqueueError
 	if errors.As(err, &refused) && !refused.outcomeUnknown {
 		up.abortUpload(ctx)
 	}
-	return callID, err
+	return receipt, err
 }
 
 // ErrQueueFull means that the queue has no space for the next part of a file.

@@ -89,12 +89,12 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		queue := &fakeUploadQueue{}
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		idText, err := NewUploader(queue.submit, fixedSession).Enqueue(t.Context(), "f", request,
+		receipt, err := NewUploader(queue.submit, fixedSession).Enqueue(t.Context(), "f", request,
 			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", ResultTTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, _ := callid.Parse(idText)
+		id, _ := callid.Parse(receipt.ID)
 		wantFingerprint := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
 		a := queue.accept
 		if !bytes.Equal(queue.stored, sent) || a.GetParts() != queue.nextPart || a.GetBodySize() != uint64(size) ||

@@ -400,8 +400,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 	fx := apitest.NewFixture(t)
 	fx.AddWebhookFunction()
 	asyncapi.Register(fx.API, asyncapi.Routes{
-		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
-			return "id", nil
+		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (message.Receipt, error) {
+			return message.Receipt{ID: "id"}, nil
 		},
 		SubmissionBudget: message.NewBudget(10, 1<<20, quota.Rule{Percent: 100}), MaxBodyBytes: 1 << 20,
 	})

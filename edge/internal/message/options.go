@@ -129,3 +129,10 @@ func hashRequestMetadata(r *wire.StoredRequest) (h hash.Hash, write func([]byte)
 	}
 	return h, write
 }
+
+// Receipt identifies a call that the queue has stored durably.
+type Receipt struct {
+	ID string
+	// IsDuplicate means that the request repeated an idempotency key, and that ID is that of the first call.
+	IsDuplicate bool
+}

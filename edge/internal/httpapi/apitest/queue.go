@@ -50,35 +50,35 @@ func NewAsyncFixture(t *testing.T) *AsyncFixture {
 		MaxKeylessDelay: time.Hour,
 		Enqueue: func(
 			_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
-		) (string, error) {
+		) (message.Receipt, error) {
 			fx.LastOptions = o
 			if fx.OnEnqueue != nil {
 				fx.OnEnqueue()
-				return CallID, nil
+				return message.Receipt{ID: CallID}, nil
 			}
 			if fx.EnqueueErr != nil {
-				return "", fx.EnqueueErr
+				return message.Receipt{}, fx.EnqueueErr
 			}
 			fx.EnqueuedFunctions, fx.EnqueuedRequests = append(fx.EnqueuedFunctions,
 				function), append(fx.EnqueuedRequests, request)
-			return CallID, nil
+			return message.Receipt{ID: CallID}, nil
 		},
 		EnqueueStreamed: func(
 			_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions,
-		) (string, error) {
+		) (message.Receipt, error) {
 			if fx.OnEnqueue != nil {
 				fx.OnEnqueue()
-				return CallID, nil
+				return message.Receipt{ID: CallID}, nil
 			}
 			n, err := io.Copy(io.Discard, body)
 			if err != nil {
-				return "", fmt.Errorf("reading it: %w", err)
+				return message.Receipt{}, fmt.Errorf("reading it: %w", err)
 			}
 			if fx.EnqueueErr != nil {
-				return "", fx.EnqueueErr
+				return message.Receipt{}, fx.EnqueueErr
 			}
 			fx.EnqueuedRequests, fx.StreamedBytes = append(fx.EnqueuedRequests, request), n
-			return CallID, nil
+			return message.Receipt{ID: CallID}, nil
 		},
 		SubmitOp: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 			fx.SubmittedOps = append(fx.SubmittedOps, op)

@@ -29,13 +29,13 @@ type Routes struct {
 	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an EnqueueError.
 	Enqueue func(
 		ctx context.Context, function string, request *wire.StoredRequest, options message.CallOptions,
-	) (id string, err error)
+	) (message.Receipt, error)
 	// EnqueueStreamed is like Enqueue for a large body, which it streams to the queue. It may also return an
 	// error from reading body.
 	EnqueueStreamed func(
 		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
 		options message.CallOptions,
-	) (id string, err error)
+	) (message.Receipt, error)
 	// SubmitOp submits a state change, such as a cancellation, to the queue's leader.
 	SubmitOp func(context.Context, *wire.Op) (*wire.OpResult, error)
 	// GetCall reads the state of a call, and GetResult reads the function's stored response.
@@ -113,12 +113,12 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 		a.submitLargeBody(w, r, info, bodyStream, options)
 		return
 	}
-	id, err := a.Enqueue(r.Context(), info.Function.Name(), newStoredCall(r, info, body), options)
+	receipt, err := a.Enqueue(r.Context(), info.Function.Name(), newStoredCall(r, info, body), options)
 	if err != nil {
 		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
 		return
 	}
-	writeAccepted(w, info, id)
+	a.writeAccepted(w, r, info, receipt)
 }
 
 // newStoredCall returns the request that the queue stores for an async call.
@@ -134,9 +134,22 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
-func writeAccepted(w http.ResponseWriter, info *httpapi.RequestInfo, id string) {
-	w.Header()[message.HeaderCallID] = []string{id}
+func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call message.Receipt) {
+	w.Header()[message.HeaderCallID] = []string{call.ID}
+	if call.IsDuplicate {
+		httpapi.MarkDuplicate(w)
+		w.Header()[httpapi.HeaderCallState] = []string{a.readState(r.Context(), call.ID)}
+	}
 	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
+}
+
+// readState returns the state of a call, or "Unknown" if its status has expired or cannot be read.
+func (a Routes) readState(ctx context.Context, callID string) string {
+	ctx, cancel := context.WithTimeout(ctx, httpapi.QueueTimeout)
+	defer cancel()
+	id, _ := callid.Parse(callID)                               // it comes from the queue
+	found, _ := a.GetCall(ctx, &wire.GetCallRequest{Id: id[:]}) // the call is accepted even if this fails
+	return cmp.Or(callview.States[found.GetCall().GetState()], "Unknown")
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
@@ -162,11 +175,11 @@ func (a Routes) submitLargeBody(
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(), newStoredCall(r, info, nil), body, options)
+	receipt, err := a.EnqueueStreamed(r.Context(), info.Function.Name(), newStoredCall(r, info, nil), body, options)
 	var enqueueErr httpapi.EnqueueError
 	switch {
 	case err == nil:
-		writeAccepted(w, info, id)
+		a.writeAccepted(w, r, info, receipt)
 	case errors.As(err, &enqueueErr):
 		body.CloseConnAfterResponse()
 		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
@@ -240,11 +253,15 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 	if !a.checkStreamCallback(w, r, info, id) {
 		return
 	}
+	status := info.Params[1]
+	isSuccess := strings.EqualFold(status, "success")
+	if !isSuccess && !strings.EqualFold(status, "error") {
+		httpapi.AddWarning(w, "unknown status %.40s counts as error: end the path with /success or /error", status)
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
 	result, err := a.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
-		// The route's parameters after the function's name are the call's ID and its status.
-		Id: id[:], Function: info.Function.Name(), Success: strings.EqualFold(info.Params[1], "success"),
+		Id: id[:], Function: info.Function.Name(), Success: isSuccess,
 	}}})
 	if err != nil {
 		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)

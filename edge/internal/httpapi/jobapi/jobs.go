@@ -151,7 +151,8 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 		problem.Write(w, problem.FromCode(result.GetCode(), "No run was started: "+result.GetDetail()+"."))
 	default:
 		warnOfUnknownField(w, body, &job.Request{})
-		if len(result.GetId()) == len(id) {
+		if len(result.GetId()) == len(id) && callid.ID(result.GetId()) != id {
+			httpapi.MarkDuplicate(w)
 			id = callid.ID(result.GetId()) // the id of the first run with this idempotency key
 		}
 		w.Header()[message.HeaderCallID] = []string{id.String()}

@@ -237,7 +237,9 @@ headers:
   Retry-After: The number of seconds to wait before retrying.
   Server-Timing: After a cold start, how long each of its phases took.
   SlimFaas-Asleep: "`true` if the edge responded to an uptime monitor on behalf of a sleeping function."
+  SlimFaas-Call-State: For a duplicate, the state of the first call, or `Unknown` if it is no longer available.
   SlimFaas-Detail: The rule that an invalid ID violates.
+  SlimFaas-Duplicate: "`true` if the request repeated an `Idempotency-Key`, so that nothing new was stored."
   SlimFaas-Element-Id: The ID of the async call or job run.
   SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, which older releases ignore."
   Warning: Names a part of the request that was ignored, such as an unknown JSON field.

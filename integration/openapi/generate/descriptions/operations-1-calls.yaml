@@ -16,7 +16,7 @@ sections:
       202:
         text: With `Preference-Applied`, the request was stored as an async call. Otherwise, the function's response.
         media: ["*/*"]
-        headers: [Preference-Applied, SlimFaas-Element-Id]
+        headers: [Preference-Applied, SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State]
       default: {text: "The function's response, with whatever status it chose.", media: ["*/*"]}
     problems: [body-too-large, caller-limit, bad-gateway, no-replica, full 503, paused, asleep, broken-function,
       unreachable, timeout, loop]
@@ -57,7 +57,9 @@ sections:
       media: ["*/*"]
       optional: true
     responses:
-      202: {text: The call is stored on a majority of the queue nodes., headers: [SlimFaas-Element-Id]}
+      202:
+        text: The call is stored on a majority of the queue nodes.
+        headers: [SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State]
     problems: [bad-request, body-too-large, too-large, idempotency-key-reused, full, caller-limit, unavailable,
       outcome-unknown]
     example: |
@@ -102,7 +104,7 @@ sections:
       For long work, a function responds to an attempt with 202 and reports the outcome here. If no report arrives
       within `HttpTimeout`, SlimFaas retries the call. Repeating a report is harmless.
     responses:
-      200: {text: "The report was recorded, or ignored because the call is unknown or has finished."}
+      200: {text: "The report was recorded, or ignored because the call is unknown or has finished.", headers: [Warning]}
     problems: [bad-request, unavailable]
     example: |
       curl -X POST "http://127.0.0.1:30021/async-function-callback/shop/$id/success"
@@ -204,7 +206,7 @@ sections:
     parameters: [callIdempotencyKey]
     body: {text: What differs from the job's configuration., json: JobRequest}
     responses:
-      202: {text: The run is stored., json: Created, headers: [Location, SlimFaas-Element-Id, Warning]}
+      202: {text: The run is stored., json: Created, headers: [Location, SlimFaas-Element-Id, SlimFaas-Duplicate, Warning]}
     problems: [bad-request, invalid, not-found, body-too-large, not-json, idempotency-key-reused, full, unavailable,
       outcome-unknown]
     example: |

@@ -1,0 +1,50 @@
+package e2e
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestCallFeedback(t *testing.T) {
+	records := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: records.FunctionsYAML(harness.Function{Name: "shop"})})
+	async := harness.AsyncClient{T: t, Cluster: c, Records: records, Function: "shop"}
+	testDuplicateAndCallbackHeaders(t, async)
+}
+
+func testDuplicateAndCallbackHeaders(t *testing.T, async harness.AsyncClient) {
+	send := func(method, path string, header http.Header, body []byte, wantStatus int) http.Header {
+		t.Helper()
+		status, responseHeader, responseBody, err := async.Cluster.Send(0, method, path, header, body)
+		if err := harness.CheckStatus(status, wantStatus, responseBody, err); err != nil {
+			t.Fatal(err)
+		}
+		return responseHeader
+	}
+	var id string
+	for key, body := range map[string][]byte{"small": []byte("7"), "uploaded": make([]byte, 2<<20)} {
+		submit := func(wantDuplicate, wantState string) {
+			t.Helper()
+			header := send(http.MethodPost, "/async-function/"+async.Function+"/remind",
+				http.Header{"Idempotency-Key": {key}, "Slimfaas-Delay": {"1h"}}, body, http.StatusAccepted)
+			if header.Get("SlimFaas-Duplicate") != wantDuplicate || header.Get("SlimFaas-Call-State") != wantState {
+				t.Errorf("%s body: got %v, want duplicate %q in state %q", key, header, wantDuplicate, wantState)
+			}
+			id = header.Get("SlimFaas-Element-Id")
+		}
+		submit("", "")
+		submit("true", "Waiting")
+		send(http.MethodDelete, "/async-calls/"+id, nil, nil, http.StatusNoContent)
+		submit("true", "Cancelled")
+	}
+	for word, wantsWarning := range map[string]bool{"success": false, "ERROR": false, "succeeded": true} {
+		header := send(http.MethodPost, "/async-function-callback/"+async.Function+"/"+id+"/"+word, nil, nil, http.StatusOK)
+		if warning := header.Get("Warning"); strings.Contains(warning, word) != wantsWarning {
+			t.Errorf("the callback %q got the warning %q", word, warning)
+		}
+	}
+}
