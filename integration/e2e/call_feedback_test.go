@@ -14,6 +14,7 @@ func TestCallFeedback(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{Functions: records.FunctionsYAML(harness.Function{Name: "shop"})})
 	async := harness.AsyncClient{T: t, Cluster: c, Records: records, Function: "shop"}
 	testDuplicateAndCallbackHeaders(t, async)
+	testLastResponseIsForOperators(t, async)
 }
 
 func testDuplicateAndCallbackHeaders(t *testing.T, async harness.AsyncClient) {
@@ -46,5 +47,35 @@ func testDuplicateAndCallbackHeaders(t *testing.T, async harness.AsyncClient) {
 		if warning := header.Get("Warning"); strings.Contains(warning, word) != wantsWarning {
 			t.Errorf("the callback %q got the warning %q", word, warning)
 		}
+	}
+}
+
+func testLastResponseIsForOperators(t *testing.T, async harness.AsyncClient) {
+	const failOnce = "&first=400&bytes=3000"
+	want := strings.Repeat("x", 1024)
+	id := async.Submit(async.Function, "plain", failOnce, nil)
+	async.WaitForFinalState(id, "Dead")
+	keptID := async.Submit(async.Function, "kept", failOnce, map[string]string{"SlimFaas-Keep-Result": "1h"})
+	async.WaitForFinalState(keptID, "Dead")
+
+	type call struct{ LastResponse string }
+	var list []call
+	async.GetJSON("/dead-letters/"+async.Function, &list)
+	if len(list) != 2 || list[0].LastResponse != want || list[1].LastResponse != want {
+		t.Errorf("dead letters: %+v", list)
+	}
+	for _, path := range []string{"/async-calls/" + id, "/async-calls/" + id + "/result"} {
+		_, _, body, err := async.Cluster.Send(0, http.MethodGet, path, nil, nil)
+		if err != nil || strings.Contains(string(body), "xxxx") {
+			t.Errorf("%s, which callers can read: %s, %v", path, body, err)
+		}
+	}
+	var dead, redriven call
+	async.GetJSON("/async-calls/"+id+"/details", &dead)
+	async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+id)
+	async.WaitForFinalState(id, "Succeeded")
+	async.GetJSON("/async-calls/"+id+"/details", &redriven)
+	if dead.LastResponse != want || redriven.LastResponse != "" {
+		t.Errorf("details: %+v, and after a redrive %+v", dead, redriven)
 	}
 }

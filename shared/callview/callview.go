@@ -47,11 +47,13 @@ type Line struct {
 	Path    string `json:"Path"`
 	Size    uint64 `json:"Size"`    // size of the request in bytes, including its header
 	Replica string `json:"Replica"` // the replica that is processing the call, if any
+	// LastResponse is the beginning of a dead letter's last response.
+	LastResponse string `json:"LastResponse,omitempty"`
 }
 
 // NewLine converts the queue's description of a call to a Line.
 func NewLine(id callid.ID, c *wire.Call) Line {
-	line := Line{Status: NewStatus(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
+	line := Line{Status: NewStatus(id, c), Size: c.GetSize(), Replica: c.GetReplica(), LastResponse: c.GetLastResponse()}
 	// Beginning holds the first bytes of the encoded request.
 	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
 	return line

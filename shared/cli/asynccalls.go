@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
@@ -42,6 +43,8 @@ type asyncCall struct {
 	Path   string `json:"Path"`
 	// Stream is set if the call delivers a stream message.
 	Stream string `json:"Stream"`
+	// LastResponse is set only for dead letters, on the routes for operators.
+	LastResponse string `json:"LastResponse"`
 }
 
 func (c *asyncCall) tableRow() []string {
@@ -104,10 +107,17 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 	if hasStreams { // the column comes last, and only if it is needed, so that the others keep their positions
 		rows[0] = append(slices.Clone(header), "STREAM")
 	}
+	hasResponses := slices.ContainsFunc(calls, func(call asyncCall) bool { return call.LastResponse != "" })
+	if hasResponses {
+		rows[0] = append(slices.Clone(rows[0]), "RESPONSE")
+	}
 	for i := range calls {
 		row := calls[i].tableRow()[:len(header)]
 		if hasStreams {
 			row = append(row, calls[i].Stream)
+		}
+		if hasResponses {
+			row = append(row, summarizeResponse(calls[i].LastResponse))
 		}
 		rows = append(rows, row)
 	}
@@ -118,6 +128,16 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 		fmt.Fprintf(c.ErrOrStderr(), "Showing the first %d calls. Raise --limit to see more.\n", limit)
 	}
 	return nil
+}
+
+// summarizeResponse shortens the text of a response to fit a table cell.
+func summarizeResponse(text string) string {
+	const maxRunes = 60
+	line := []rune(strings.Join(strings.Fields(text), " "))
+	if len(line) > maxRunes {
+		return string(line[:maxRunes]) + "…"
+	}
+	return string(line)
 }
 
 func addLimitFlag(c *cobra.Command) *int {
@@ -250,7 +270,17 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 	case asJSON:
 		return PrintJSON(c.OutOrStdout(), resp)
 	}
-	return printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("FINISHED"), 0, "")
+	if err := printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("FINISHED"), 0, ""); err != nil {
+		return err
+	}
+	var call asyncCall
+	if json.Unmarshal(resp, &call) == nil && call.State == "Dead" {
+		_ = e.DoJSON(ctx, http.MethodGet, "/async-calls/"+id+"/details", nil, &call) // fails unless the user is an operator
+	}
+	if call.LastResponse != "" {
+		fmt.Fprintf(c.OutOrStdout(), "\nLast response:\n%s\n", strings.TrimSpace(printable.String(call.LastResponse)))
+	}
+	return nil
 }
 
 // fetchStatus returns the status of a call or run. If wait is true, it long-polls until the call or run has

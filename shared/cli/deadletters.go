@@ -68,7 +68,7 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 			}
 			err = printCalls(c, resp, callListHeader("FAILED"), *limit, "No dead letters found.")
 			if err == nil && len(deadLetters) > 0 {
-				fmt.Fprintf(c.ErrOrStderr(), "\nRun `%[1]s logs %[2]s` to find the cause. "+
+				fmt.Fprintf(c.ErrOrStderr(), "\nRun `%[1]s calls ID` or `%[1]s logs %[2]s` to find the cause. "+
 					"After fixing it, retry with `%[1]s dead-letters redrive %[2]s`.\n",
 					c.Root().Name(), append(args, "FUNCTION")[0])
 			}

@@ -3176,7 +3176,7 @@ type TryResult struct {
 	Status       uint32                 `protobuf:"varint,4,opt,name=status,proto3" json:"status,omitempty"`
 	Error        string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	RetryAfterMs uint64                 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"` // the function's Retry-After; 0 if it sent none
-	Answer       []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer, if the grant asked for it and the function responded
+	Answer       []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer: whole if the grant asked for it, otherwise the start of a failure
 	// refused means that an access rule forbids the delivery, so the call becomes a dead letter whatever the function's
 	// retry settings are. For older leaders, the result also has the status 403.
 	Refused       bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
@@ -4442,7 +4442,10 @@ type Call struct {
 	Stream          string `protobuf:"bytes,15,opt,name=stream,proto3" json:"stream,omitempty"`
 	StreamMessageId string `protobuf:"bytes,16,opt,name=stream_message_id,json=streamMessageId,proto3" json:"stream_message_id,omitempty"`
 	// attributes is an encoded CallAttributes, or empty.
-	Attributes    []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Attributes []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	// last_response is the beginning of a dead letter's last response, as text for operators. It is set only in lists
+	// and for GetCallRequest.with_request.
+	LastResponse  string `protobuf:"bytes,30,opt,name=last_response,json=lastResponse,proto3" json:"last_response,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4594,6 +4597,13 @@ func (x *Call) GetAttributes() []byte {
 		return x.Attributes
 	}
 	return nil
+}
+
+func (x *Call) GetLastResponse() string {
+	if x != nil {
+		return x.LastResponse
+	}
+	return ""
 }
 
 type FactsRequest struct {
@@ -10431,7 +10441,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\"%\n" +
 	"\rPurgeResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\xa8\x04\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\xcd\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -10454,7 +10464,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x11stream_message_id\x18\x10 \x01(\tR\x0fstreamMessageId\x12\x1e\n" +
 	"\n" +
 	"attributes\x18\x11 \x01(\fR\n" +
-	"attributes\"V\n" +
+	"attributes\x12#\n" +
+	"\rlast_response\x18\x1e \x01(\tR\flastResponse\"V\n" +
 	"\fFactsRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +

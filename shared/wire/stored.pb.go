@@ -182,7 +182,7 @@ func (x *Publisher) GetSubscribedByAnnotation() bool {
 	return false
 }
 
-// StoredAnswer is a function's response, kept for its caller to read later. Only edges read it.
+// StoredAnswer is a function's response, kept for its caller, or its beginning, kept with a dead letter.
 type StoredAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        uint32                 `protobuf:"varint,1,opt,name=status" json:"status,omitempty"`

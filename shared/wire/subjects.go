@@ -135,3 +135,6 @@ const (
 	// ScalerLock names the lock in the queue that the leading scaler holds.
 	ScalerLock = "scaler"
 )
+
+// MaxResponseExcerpt is how many bytes of its last response a dead letter keeps.
+const MaxResponseExcerpt = 1 << 10

@@ -34,8 +34,8 @@ type Response struct {
 	RetryAfter string // the Retry-After header, unparsed
 	Redirect   string // the location of a 3xx response, for display; may be empty
 	Refusal    string // why a worker's edge did not pass the request on; may be empty
-	// Stored is the response for the caller to fetch later. It is nil unless SendCall was given a
-	// Reservation.
+	// Stored is the response for the caller to fetch later. If SendCall was given no Reservation, it is
+	// the beginning of an unsuccessful response, or nil.
 	Stored *wire.StoredAnswer
 }
 
@@ -65,6 +65,7 @@ func (t Transport) SendCall(
 ) (resp Response, err error) {
 	s := t.newSendState(&target, request, extraHeaders)
 	s.responseMemory, s.successStatuses = responseMemory, target.Spec.Configuration.DefaultAsync.HttpStatusSuccess
+	s.keepsExcerpt = true
 	if body != nil {
 		s.body = *body
 	}
@@ -83,6 +84,7 @@ type sendState struct {
 	requestHeader   upstream.RequestHeader
 	body            upstream.Body
 	responseMemory  *Reservation
+	keepsExcerpt    bool
 	successStatuses []int // statuses that mean the work is done; never followed as redirects
 	currentRequest  *outboundRequest
 	response        Response
@@ -127,7 +129,23 @@ func (s *sendState) handleResponse(resp *http.Response) {
 		s.response.Stored = toStoredResponse(resp, s.responseMemory)
 		return
 	}
+	if s.keepsExcerpt && resp.StatusCode >= 300 {
+		s.response.Stored = readExcerpt(resp)
+	}
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
+}
+
+// readExcerpt returns the part of a response that a dead letter keeps, or nil if it has no body.
+func readExcerpt(resp *http.Response) *wire.StoredAnswer {
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, wire.MaxResponseExcerpt)) // a truncated body is still of use
+	if len(body) == 0 {
+		return nil
+	}
+	excerpt := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Body: body}
+	if encoding := resp.Header.Get("Content-Encoding"); encoding != "" {
+		excerpt.Headers = []*wire.Header{{Name: "Content-Encoding", Values: []string{fmt.Sprintf("%.32s", encoding)}}}
+	}
+	return excerpt
 }
 
 func (s *sendState) handleRedirect(resp *http.Response) {

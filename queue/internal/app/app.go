@@ -24,6 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/natsserver"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
@@ -178,6 +179,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
 		},
+		CanStoreExcerpt: func() bool { return a.node.CommonEncoding() >= raftcmd.Version8 && a.node.AvailableBytes() > 0 },
 	})
 	hostService := hosts.New(adapter, a.functionTable, a.log)
 	service := rpc.New(rpc.Config{

@@ -88,6 +88,8 @@ type Config struct {
 	// CheckResponseQuota returns the reason why the function's response to c, of the given size, cannot be
 	// stored for the caller to fetch, or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
+	// CanStoreExcerpt reports whether a dead letter can keep the beginning of its last response. It may be nil.
+	CanStoreExcerpt func() bool
 	// IsOpenToExternalWorkers reports whether a worker that connected without credentials may get a stream message.
 	IsOpenToExternalWorkers func(stream.Delivery) bool
 	// BelongsToOtherNamespace reports whether a call's stream message must be withheld from the function with this

@@ -39,7 +39,7 @@ type attemptResult struct {
 	reason  string // human-readable; for a status below 400, why it does not count as success
 	// retryAfter is the response's Retry-After, or 0 if it had none.
 	retryAfter   time.Duration
-	response     []byte // the function's response, if the caller asked to retain it
+	response     []byte // the function's response if the caller asked to retain it, or else an excerpt
 	isRefused    bool   // not sent, because an access rule forbids it or the payload is lost
 	isUnreadable bool   // not sent, because the payload cannot be read at the moment
 	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
@@ -95,6 +95,10 @@ func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Fin
 		finish := p.finishForResponse(nowMs, result)
 		if p.retainResponse && finish.Outcome != raftcmd.OutcomeRetry && finish.Outcome != raftcmd.OutcomePostponed {
 			finish.Response = result.response
+		}
+		if !p.retainResponse && finish.Outcome == raftcmd.OutcomeDead && len(result.response) > 0 {
+			finish.Response = result.response
+			finish.IsExcerpt = true
 		}
 		return finish
 	default:

@@ -232,7 +232,11 @@ func TestResponseIsRetainedOnlyIfFinalAndCallerAskedForIt(t *testing.T) {
 			f := decideOutcome(0, policy, attemptResult{
 				outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status, retryAfter: time.Second, response: []byte("x"),
 			})
-			if got := bytes.Equal(f.Response, []byte("x")); got != (isFinal && retainResponse) {
+			wantsExcerpt := status == 404 && !retainResponse // for the dead letter, not for the caller
+			if f.IsExcerpt != wantsExcerpt {
+				t.Errorf("status %d, retention requested %v: excerpt %v", status, retainResponse, f.IsExcerpt)
+			}
+			if got := bytes.Equal(f.Response, []byte("x")); got != (wantsExcerpt || (isFinal && retainResponse)) {
 				t.Errorf("status %d, retention requested %v: retained %v", status, retainResponse, got)
 			}
 		}

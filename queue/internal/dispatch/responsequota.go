@@ -10,11 +10,20 @@ import (
 
 // omitResponsesOverQuota replaces each function response in commands that exceeds the storage quota with a
 // note that gives the reason. The calls still finish as they otherwise would. Rejecting the call is not an
-// option, because that is possible only at submission, when the size of the response is not yet known.
+// option, because that is possible only at submission, when the size of the response is not yet known. An excerpt
+// that cannot be stored is left out.
 func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
 	var batchResponseBytes uint64 // size of this batch's responses so far, which the state machine has not counted yet
 	for i, c := range commands {
 		finish, ok := c.(raftcmd.Finish)
+		if finish.IsExcerpt {
+			if d.config.CanStoreExcerpt == nil || !d.config.CanStoreExcerpt() {
+				finish.Response = nil
+				finish.IsExcerpt = false
+				commands[i] = finish
+			}
+			continue
+		}
 		if !ok || len(finish.Response) == 0 || d.config.CheckResponseQuota == nil {
 			continue
 		}

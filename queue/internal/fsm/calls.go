@@ -150,7 +150,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 	target.lastStatus = cmd.Status
 	target.lastError = truncateError(cmd.Error)
 	if len(cmd.Response) > 0 {
-		a.retainResponse(target, cmd.Response)
+		a.retainResponse(target, cmd)
 	}
 	if target.isAbandoned() && cmd.Outcome != raftcmd.OutcomeSucceeded && cmd.Outcome != raftcmd.OutcomeAwaitingCallback {
 		a.finishCall(target, Cancelled)
@@ -222,7 +222,7 @@ func (a *applier) finishCall(c *call, state State) {
 	if state != Dead {
 		a.removePayload(c)
 	}
-	if c.extras != nil && c.extras.responseSeq != 0 {
+	if c.extras != nil && c.extras.responseSeq != 0 && c.extras.responseRetentionMs != 0 {
 		c.extras.responseExpiresAtMs = a.nowMs + int64(min(c.extras.responseRetentionMs, maxRetentionMs))
 	}
 	a.Machine.addFinishedCall(c, state)
@@ -244,16 +244,21 @@ func (m *Machine) addFinishedCall(c *call, state State) {
 }
 
 // retainResponse stores the function's response under a new sequence number if the caller asked for it to be
-// retained.
-func (a *applier) retainResponse(c *call, response []byte) {
-	if c.extras == nil || c.extras.responseRetentionMs == 0 {
+// retained, or if it is the excerpt for a dead letter. An excerpt has no retention period, so callers never get it.
+func (a *applier) retainResponse(c *call, cmd raftcmd.Finish) {
+	isRequested := c.extras != nil && c.extras.responseRetentionMs != 0
+	isForDeadLetter := cmd.IsExcerpt && cmd.Outcome == raftcmd.OutcomeDead && !c.isAbandoned()
+	if !isRequested && !isForDeadLetter {
 		return
+	}
+	if c.extras == nil {
+		c.extras = &callExtras{}
 	}
 	a.dropResponse(c)
 	a.Machine.lastSeq++
 	c.extras.responseSeq = a.lastSeq
-	a.putRecord(BucketPayload, numberKey(a.lastSeq), response)
-	a.Machine.addResponseUsage(c, uint64(len(response)))
+	a.putRecord(BucketPayload, numberKey(a.lastSeq), cmd.Response)
+	a.Machine.addResponseUsage(c, uint64(len(cmd.Response)))
 }
 
 func (a *applier) dropResponse(c *call) {

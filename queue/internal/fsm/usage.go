@@ -10,7 +10,7 @@ import (
 // replicated state, so every leader sees the same figures.
 type Usage struct {
 	Calls uint64 // unfinished calls
-	Bytes uint64 // request bytes of unfinished and permanently failed calls, plus ResponseBytes
+	Bytes uint64 // request bytes of unfinished and permanently failed calls, plus all stored responses
 	Keys  uint64 // stored idempotency keys
 	// ResponseBytes is the total size of the function responses that are retained for callers to fetch.
 	ResponseBytes uint64
@@ -74,7 +74,10 @@ func (m *Machine) subtractRequestUsage(c *call) {
 func (m *Machine) addResponseUsage(c *call, size uint64) {
 	c.extras.responseSize = size
 	m.updateUsage(c.function, c.isExternal, func(u *Usage) {
-		u.Bytes, u.ResponseBytes = u.Bytes+size, u.ResponseBytes+size
+		u.Bytes += size
+		if c.extras.responseRetentionMs != 0 {
+			u.ResponseBytes += size
+		}
 	})
 }
 
@@ -83,7 +86,10 @@ func (m *Machine) subtractResponseUsage(c *call) {
 	size := c.extras.responseSize
 	c.extras.responseSize = 0
 	m.updateUsage(c.function, c.isExternal, func(u *Usage) {
-		u.Bytes, u.ResponseBytes = u.Bytes-size, u.ResponseBytes-size
+		u.Bytes -= size
+		if c.extras.responseRetentionMs != 0 {
+			u.ResponseBytes -= size
+		}
 	})
 }
 

@@ -38,7 +38,7 @@ const Version8 = 8
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock, 7: opFinishWithAttributes, 8: opMarkLost,
+	6: opRewindClock, 7: opFinishWithAttributes, 8: opFinishWithExcerpt,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
@@ -134,6 +134,7 @@ const (
 
 	opKindCommandVersion8 // like opKindCommand
 	opMarkLost
+	opFinishWithExcerpt // like opFinishWithAttributes
 )
 
 func (a Accept) opcode() opcode {
@@ -153,6 +154,9 @@ func (a Accept) opcode() opcode {
 }
 
 func (f Finish) opcode() opcode {
+	if f.IsExcerpt {
+		return opFinishWithExcerpt
+	}
 	if f.Attributes != "" {
 		return opFinishWithAttributes
 	}
@@ -315,7 +319,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeUint(uint64(c.Status))
 		w.writeString(c.Error, MaxErrorBytes)
 		w.writeInt(c.NextAttemptUnixMs)
-		if c.Attributes != "" {
+		if c.Attributes != "" || c.IsExcerpt {
 			w.writeString(c.Attributes, MaxAttributesBytes)
 		}
 		w.buf = append(w.buf, c.Response...)
@@ -475,13 +479,14 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		c = DropUpload{ID: r.readID(), LastPartIndex: r.readUint()}
 	case opGrant:
 		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxNameBytes), MaxAttempts: r.readUint32()}
-	case opFinish, opFinishWithResponseOrPostponed, opFinishWithAttributes:
+	case opFinish, opFinishWithResponseOrPostponed, opFinishWithAttributes, opFinishWithExcerpt:
 		f := Finish{
 			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(),
 			Error:             r.readString(MaxErrorBytes),
 			NextAttemptUnixMs: r.readInt(),
+			IsExcerpt:         op == opFinishWithExcerpt,
 		}
-		if op == opFinishWithAttributes {
+		if op == opFinishWithAttributes || f.IsExcerpt {
 			f.Attributes = r.readString(MaxAttributesBytes)
 		}
 		if op != opFinish && len(r.buf) > 0 {

@@ -51,6 +51,7 @@ func sampleCommands() []Command {
 		Accept{ID: id, Function: "f", Payload: []byte{}, External: true, Caller: Caller{1}, Attributes: "a"},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a"},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Attributes: "a", Response: []byte("answer")},
+		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Response: []byte("answer"), IsExcerpt: true},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
 		KindCommand{Kind: 7, Body: []byte("newer command"), NeedsVersion8: true},
 		Accept{

@@ -158,6 +158,9 @@ type Finish struct {
 	// Response is the function's response as an opaque wire.StoredAnswer, or empty. It is retained with the
 	// call until the next attempt.
 	Response []byte
+	// IsExcerpt means that the caller did not ask for the response, and that Response is its beginning, which a dead
+	// letter keeps for operators. It needs Version8.
+	IsExcerpt bool
 	// Attributes replaces the call's attributes (see Accept), unless it is empty or the outcome is OutcomeReleased.
 	Attributes string
 }

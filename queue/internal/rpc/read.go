@@ -40,6 +40,7 @@ func (s *Server) GetCall(
 	resp.Call.Attributes = []byte(attributes)
 	if r.Msg.GetWithRequest() {
 		resp.Request = s.loadRequest(call)
+		resp.Call.LastResponse, _ = s.loadLastResponse(call)
 	}
 	return connect.NewResponse(resp), nil
 }
@@ -76,6 +77,9 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 			request := s.loadRequest(c)
 			// Beginning is the preview: the first bytes of the encoded request.
 			wireCalls[i].Beginning = request[:min(len(request), requestPreviewBytes)]
+			text, bytesRead := s.loadLastResponse(c)
+			wireCalls[i].LastResponse = text
+			remainingBytes -= bytesRead
 		}
 	}
 	return wireCalls

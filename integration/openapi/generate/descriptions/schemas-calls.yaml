@@ -53,6 +53,7 @@ schemas:
       Path: The request's path. Empty if the request is no longer stored.
       Size: The size of the request in bytes, including its headers.
       Replica: The replica that is processing the call, if any.
+      LastResponse: For a dead letter, the first KiB of the response to its last attempt, as text. Absent without a body.
   CallDetails:
     go: edge/internal/httpapi/operatorapi.callDetails
     text: An async call with its request, response and attempts.

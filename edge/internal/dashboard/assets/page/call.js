@@ -14,6 +14,12 @@ function formatMessage(m) {
   return lines.filter((line) => line !== undefined).join("\n").trim();
 }
 
+// responseOf returns the stored response of a call, or the beginning that a dead letter keeps.
+function responseOf(call) {
+  if (call.Answer?.Body || !call.LastResponse) return call.Answer;
+  return { Line: `Status ${call.LastStatus}, up to 1 KiB of the body:`, Headers: [], Body: call.LastResponse };
+}
+
 const Message = ({ title, message, missing }) => html`
   <div>
     <h3>${title}</h3>
@@ -99,7 +105,7 @@ export class Call extends Component {
           <div class="parts">
             <${Message} title="Request" message=${call.Request}
               missing="Requests are deleted when the call succeeds." />
-            <${Message} title="Response" message=${call.Answer}
+            <${Message} title="Response" message=${responseOf(call)}
               missing="Not stored. To store responses, send the SlimFaas-Keep-Result header with the call." />
           </div>`}
       </article>
