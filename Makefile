@@ -28,7 +28,7 @@ run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] ST
 	  exec env $(user_go_env) bin/local "$${files[@]/#/-f=}" --state "$${state/#\~/$$HOME}"
 build: programs ## build the slimfaas command and the server programs into bin/
 install: install-command ## install the slimfaas command into Go's bin directory, or into GOBIN
-test: unit-plain integration-plain ## run the unit tests and the short integration tests
+test: test-plain ## run the unit tests and the short integration tests
 test-race: unit integration-short ## run them with the race detector, and run the examples of the manual
 test-long: integration-long ## run the long integration tests
 lint: linters ## run formatters, vet and linters, and check for broken references in docs and comments

@@ -35,6 +35,14 @@ unit-race: bin/race/detector
 	@$(race_build_env) go test $(race) $(unit_flags) ./queue/...
 	@$(race_build_env) go test $(race) $(unit_flags) -p 3 ./edge/... ./scaler/... ./deploy/... ./shared/...
 
+.PHONY: test-plain unit-cache
+# The integration tests mostly wait, so they go first, while the idle cores compile the unit tests.
+test-plain: build
+	@$(MAKE) --no-print-directory --old-file=build -j 2 integration-plain unit-cache
+	@$(MAKE) --no-print-directory unit-plain
+unit-cache:
+	@GOGC=400 nice -n 19 go list -export -test -deps ./queue/... ./edge/... ./scaler/... ./deploy/... ./shared/... >/dev/null
+
 .PHONY: integration integration-plain integration-race integration-short integration-long manual
 # The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in
 # upgrade skip themselves without BASE. manual and transparency have targets of their own. The others are quick.
