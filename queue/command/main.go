@@ -21,7 +21,7 @@ const usage = `queue: one node of the SlimFaas queue
 
   queue             run the node, configured with QUEUE_* environment variables (docs/configuration.md)
   queue health      check that the node on this machine is ready; exits with 0 if it is, otherwise 1
-  queue rejoin ID   discard this node's data and copy it from the leader at the next start;
+  queue rejoin ID   move this node's data aside and copy the leader's at the next start;
                     ID is the cluster's installation ID, and the node must be stopped
   queue version     print the version
   queue config-doc  print the settings reference
@@ -77,11 +77,19 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
+	names := make([]string, 0, len(c.Node.Members))
+	for _, member := range c.Node.Members {
+		names = append(names, member.Name)
+	}
+	if err := raftnode.CheckOtherMember(c.Node.DataDir, c.Node.Name, names); err != nil {
+		return err
+	}
 	if err := raftnode.PrepareRejoin(c.Node.DataDir, c.Node.Name, args[0]); err != nil {
 		return err
 	}
 	fmt.Fprintf(t.Out,
-		"Discarded the data in %s. %s will copy the leader's data when it starts.\n", c.Node.DataDir, c.Node.Name)
+		"%s will copy the leader's data when it starts. Any old data is in %s/before-rejoin-*; "+
+			"delete it when the node has caught up.\n", c.Node.Name, c.Node.DataDir)
 	return nil
 }
 

@@ -230,6 +230,9 @@ func runRestore(_ context.Context, inv *invocation) error {
 	if h.Index == 0 || h.Term == 0 {
 		return fmt.Errorf("the backup ends at entry %d of term %d: %w", h.Index, h.Term, backup.ErrInvalid)
 	}
+	if err := raftnode.CheckReplaceable(inv.dataDir, inv.Name); err != nil {
+		return err
+	}
 	restoreInto := func(dir string) error {
 		return raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log)
 	}
@@ -246,7 +249,7 @@ func runRestore(_ context.Context, inv *invocation) error {
 	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrDirNotEmpty) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
 	} else if err != nil {
-		return fmt.Errorf("%w (if the directory was empty before, empty it again before you retry)", err)
+		return fmt.Errorf("%w (retry with --move-aside)", err)
 	}
 	inv.printLine("restored %s for node %s: installation %s as of entry %d, %s",
 		inv.dataDir, inv.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))

@@ -5,24 +5,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
-)
 
-// Names of the directories that `queue restore --move-aside` creates for the old data and for the data being
-// restored. Both are inside the data directory, because that is usually the root of a volume and a rename
-// cannot cross volumes.
-const (
-	oldDataDirPrefix = "before-restore-"
-	stagingDirName   = "restoring"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 )
 
 // replaceContents calls fill with an empty directory and, if it succeeds, makes the result the contents of
 // dir. The old contents move to a subdirectory, whose path is returned; the path is "" if dir held nothing.
 // If fill fails, dir keeps its contents.
 func replaceContents(dir string, fill func(emptyDir string) error) (oldDataDir string, err error) {
-	stagingDir := filepath.Join(dir, stagingDirName)
+	stagingDir := filepath.Join(dir, raftnode.RestoreStagingDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("creating the data directory: %w", err)
 	}
@@ -49,7 +42,7 @@ func replaceContents(dir string, fill func(emptyDir string) error) (oldDataDir s
 		return "", err
 	}
 	if len(oldEntries) > 0 {
-		oldDataDir, err = os.MkdirTemp(dir, oldDataDirPrefix+time.Now().UTC().Format("20060102T150405Z")+"-")
+		oldDataDir, err = os.MkdirTemp(dir, raftnode.BeforeRestorePrefix+time.Now().UTC().Format("20060102T150405Z")+"-")
 		if err != nil {
 			return "", fmt.Errorf("creating a directory for the old data: %w", err)
 		}
@@ -61,7 +54,7 @@ func replaceContents(dir string, fill func(emptyDir string) error) (oldDataDir s
 }
 
 // listContents returns the entries of dir that hold a queue node's data, skipping lost+found and the
-// directories of earlier restores.
+// directories of earlier restores and rejoins.
 func listContents(dir string) ([]os.DirEntry, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -69,8 +62,7 @@ func listContents(dir string) ([]os.DirEntry, error) {
 	}
 	var contents []os.DirEntry
 	for _, entry := range entries {
-		name := entry.Name()
-		if name != "lost+found" && name != stagingDirName && !strings.HasPrefix(name, oldDataDirPrefix) {
+		if !raftnode.IsSetAside(entry.Name()) {
 			contents = append(contents, entry)
 		}
 	}
