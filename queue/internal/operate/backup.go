@@ -55,6 +55,9 @@ func runBackup(ctx context.Context, inv *invocation) error {
 	if _, err := os.Stat(path); path != stdioPath && err == nil && !inv.force {
 		return fmt.Errorf("%s already exists; use --force to replace it", path)
 	}
+	if inv.salvageDir != "" {
+		return inv.salvageTo(path)
+	}
 	client, err := inv.newClient()
 	if err != nil {
 		return err

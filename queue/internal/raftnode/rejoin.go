@@ -29,8 +29,8 @@ func CheckOtherMember(dir, nodeName string, configuredNames []string) error {
 		return nil
 	}
 	return fmt.Errorf("%s has no other member to copy the data from, so nothing was changed. If the cluster has "+
-		"other members, list them in QUEUE_MEMBERS. Otherwise restore a backup with `queue restore --move-aside FILE`, "+
-		"which keeps the old data", nodeName)
+		"other members, list them in QUEUE_MEMBERS. Otherwise save what is intact with "+
+		"`queue backup --salvage %s FILE`, and run `queue restore --move-aside FILE`", nodeName, dir)
 }
 
 // PrepareRejoin moves a node's data to a subdirectory, so that the leader sends the node a full copy of

@@ -214,8 +214,10 @@ func (s segmentLog) LastIndex() (uint64, error) {
 const entryHeaderSize = 21
 
 // GetLog implements raft.LogStore.
-func (s segmentLog) GetLog(index uint64, l *raft.Log) error {
-	raw, err := s.log.Read(index)
+func (s segmentLog) GetLog(index uint64, l *raft.Log) error { return readEntry(s.log, index, l) }
+
+func readEntry(records recordReader, index uint64, l *raft.Log) error {
+	raw, err := records.Read(index)
 	if errors.Is(err, wal.ErrNotFound) {
 		return raft.ErrLogNotFound // raft compares it with ==
 	}
