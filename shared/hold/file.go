@@ -17,7 +17,7 @@ const PausedFile = "paused.txt"
 
 // WritePaused replaces the list of paused functions in a state directory.
 func WritePaused(dir string, names []string) error {
-	err := atomicfile.Write(filepath.Join(dir, PausedFile), []byte(strings.Join(names, "\n")))
+	err := atomicfile.WriteSync(filepath.Join(dir, PausedFile), []byte(strings.Join(names, "\n")))
 	if err != nil {
 		return fmt.Errorf("saving the list of paused functions: %w", err)
 	}

@@ -93,7 +93,7 @@ func (s *stack) reserveEdgePorts(functions []manifest.Function, requiredPort int
 	if err != nil {
 		return result, fmt.Errorf("encoding the functions' ports: %w", err)
 	}
-	return result, atomicfile.Write(path, text)
+	return result, atomicfile.WriteSync(path, text)
 }
 
 // releaseEdgePorts undoes reserveEdgePorts.

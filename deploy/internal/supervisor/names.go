@@ -91,7 +91,7 @@ func (r *nameRegistry) write() error {
 	if err != nil {
 		return fmt.Errorf("encoding the name registry: %w", err)
 	}
-	return atomicfile.Write(r.path, text)
+	return atomicfile.WriteSync(r.path, text)
 }
 
 // matchAssignedName returns a predicate for the entry of the function that has this name in the stack.

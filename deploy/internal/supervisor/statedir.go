@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	holds "github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -81,9 +81,10 @@ func (s stateDir) unlock() { s.lock.Close() }
 // async calls.
 func (s stateDir) createDirs(queueNodeCount int) error {
 	gitignorePath := s.path(".gitignore")
-	if _, err := os.Stat(gitignorePath); errors.Is(err, fs.ErrNotExist) {
-		if err := os.WriteFile(gitignorePath, []byte("# Data, logs and secrets of a local SlimFaas.\n*\n"),
-			0o600); err != nil {
+	// A power cut may have left an earlier release's file empty.
+	if info, err := os.Stat(gitignorePath); err != nil || info.Size() == 0 {
+		const content = "# Data, logs and secrets of a local SlimFaas.\n*\n"
+		if err := atomicfile.WriteSync(gitignorePath, []byte(content)); err != nil {
 			return fmt.Errorf("writing .gitignore in the state directory: %w", err)
 		}
 	}
@@ -133,6 +134,6 @@ func (s stateDir) checkNodeCount(queueNodeCount int) error {
 	if len(nodeDirs) == 0 || len(nodeDirs) == queueNodeCount {
 		return nil
 	}
-	return fmt.Errorf("%s holds the data of %d queue nodes, but the manifest specifies %d: use --clean to start over, "+
-		"or another --state", s.dir, len(nodeDirs), queueNodeCount)
+	return fmt.Errorf("%s holds the data of %d queue nodes, but the manifest specifies %d: correct cluster.nodes, "+
+		"or use another --state (--clean deletes all stored calls and data)", s.dir, len(nodeDirs), queueNodeCount)
 }

@@ -40,3 +40,16 @@ func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 		t.Errorf("after the end of the first: %v", err)
 	}
 }
+
+func TestEmptyGitignoreIsRewritten(t *testing.T) {
+	s := stateDir{dir: t.TempDir()}
+	if err := os.WriteFile(s.path(".gitignore"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.createDirs(1); err != nil {
+		t.Fatal(err)
+	}
+	if content, err := os.ReadFile(s.path(".gitignore")); len(content) == 0 {
+		t.Errorf(".gitignore is still empty: %v", err)
+	}
+}

@@ -160,7 +160,7 @@ func writeAssignments(path string, assignedPorts Assignments) error {
 	if err != nil {
 		return fmt.Errorf("encoding the chosen ports: %w", err)
 	}
-	if err := atomicfile.Write(path, append(content, '\n')); err != nil {
+	if err := atomicfile.WriteSync(path, append(content, '\n')); err != nil {
 		return fmt.Errorf("saving the chosen ports: %w", err)
 	}
 	return nil
