@@ -2,10 +2,11 @@
 # Restores the SlimFaas queue in NAMESPACE from a backup, for overlays and the Helm chart alike (docs/operations/queue.md).
 # It stops the queue, restores every node's volume in a temporary pod, and starts the queue again. Each volume keeps its old data
 # in a directory before-restore-*. After a failure, run it again.
+# With --salvage instead of a file, it restores what is intact in the volume of a damaged single node.
 set -eu
 
-if [ $# -ne 2 ] || [ ! -f "$2" ] || [ ! -s "$2" ]; then
-  echo "usage: $0 NAMESPACE BACKUP-FILE (written by 'queue backup')" >&2
+if [ $# -ne 2 ] || { [ "$2" != --salvage ] && { [ ! -f "$2" ] || [ ! -s "$2" ]; }; }; then
+  echo "usage: $0 NAMESPACE BACKUP-FILE (written by 'queue backup'), or $0 NAMESPACE --salvage" >&2
   exit 2
 fi
 namespace=$1
@@ -19,6 +20,11 @@ container=$(pod_field '.containers[?(@.name=="queue")]')
 members=$(pod_field '.containers[?(@.name=="queue")].env[?(@.name=="QUEUE_MEMBERS")].value')
 nodes=$(echo "$members" | tr , '\n' | cut -d= -f1)
 count=$(echo "$nodes" | grep -c .) || { echo "the StatefulSet slimfaas-queue has no QUEUE_MEMBERS" >&2; exit 1; }
+
+if [ "$backup" = --salvage ] && [ "$count" -ne 1 ]; then
+  echo "--salvage is for a single node. This queue has $count, so replace the damaged volume (docs/operations/queue.md)." >&2
+  exit 1
+fi
 
 # A missing claim would leave the restore pod pending, so check before anything is stopped.
 for node in $nodes; do
@@ -43,19 +49,27 @@ done
 
 # The temporary pod is the node's own pod with other arguments and no labels. It also has the node's name, which sets QUEUE_NAME
 # and keeps the StatefulSet from starting the node meanwhile.
-for node in $nodes; do
+run_queue() {
   k run "$node" --stdin --rm --quiet --restart=Never --image=replaced --pod-running-timeout=5m --override-type=json --overrides='[
     {"op": "replace", "path": "/spec", "value": '"$spec"'},
     {"op": "add", "path": "/spec/restartPolicy", "value": "Never"},
     {"op": "add", "path": "/spec/volumes/-", "value": {"name": "data", "persistentVolumeClaim": {"claimName": "data-'"$node"'"}}},
     {"op": "add", "path": "/spec/containers", "value": ['"$container"']},
-    {"op": "add", "path": "/spec/containers/0/args", "value": ["restore", "--move-aside", "-"]},
+    {"op": "add", "path": "/spec/containers/0/args", "value": ['"$1"']},
     {"op": "add", "path": "/spec/containers/0/stdin", "value": true},
     {"op": "add", "path": "/spec/containers/0/stdinOnce", "value": true},
     {"op": "add", "path": "/spec/containers/0/startupProbe", "value": null},
     {"op": "add", "path": "/spec/containers/0/readinessProbe", "value": null},
     {"op": "add", "path": "/spec/containers/0/livenessProbe", "value": null}
-  ]' <"$backup"
+  ]'
+}
+for node in $nodes; do
+  if [ "$backup" = --salvage ]; then
+    run_queue '"backup", "--force", "--salvage", "/data", "/data/salvaged.backup"' </dev/null
+    run_queue '"restore", "--move-aside", "/data/salvaged.backup"' </dev/null
+  else
+    run_queue '"restore", "--move-aside", "-"' <"$backup"
+  fi
   restored=$((restored + 1))
 done
 

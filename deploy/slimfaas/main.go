@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,14 @@ func main() {
 	// When started under the name edge, queue or scaler, this executable acts as that server program.
 	if programMain := mainByProgramName[filepath.Base(os.Args[0])]; programMain != nil {
 		programMain()
+	}
+	// An installation on a laptop has no other executable with which to repair its queue.
+	if queueMain := mainByProgramName["queue"]; queueMain != nil && len(os.Args) > 1 && os.Args[1] == "queue" {
+		os.Args = os.Args[1:]
+		if len(os.Args) == 1 || strings.HasPrefix(os.Args[1], "-") {
+			os.Args = []string{"queue", "--help"} // instead of starting a node
+		}
+		queueMain()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}

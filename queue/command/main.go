@@ -73,13 +73,13 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
-	// Complete defaults the node's name to the host name.
-	if err := c.Node.Complete(); err != nil {
-		return err
-	}
 	names := make([]string, 0, len(c.Node.Members))
 	for _, member := range c.Node.Members {
 		names = append(names, member.Name)
+	}
+	// Complete defaults the node's name to the host name.
+	if err := c.Node.Complete(); err != nil {
+		return err
 	}
 	if err := raftnode.CheckOtherMember(c.Node.DataDir, c.Node.Name, names); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"connectrpc.com/connect"
@@ -26,9 +27,13 @@ contains payloads, so FILE is created readable only by its owner. It appears onl
 With - as FILE, write to standard output. Then only exit status 0 shows that the backup is complete,
 and you must restrict access to it yourself. Verify a backup with "queue inspect FILE".
 
+With --salvage, no node needs to run: copy what is intact from a damaged data directory or backup,
+which is not changed, and print what is lost.
+
 Examples:
   queue backup queue.backup
   (umask 077; queue backup - > queue.backup)
+  queue backup --salvage /data salvaged.backup
 `
 
 const restoreHelp = `Restore FILE, or standard input for -, into the empty data directory of this node (QUEUE_NAME,
@@ -55,7 +60,7 @@ func runBackup(ctx context.Context, inv *invocation) error {
 	if _, err := os.Stat(path); path != stdioPath && err == nil && !inv.force {
 		return fmt.Errorf("%s already exists; use --force to replace it", path)
 	}
-	if inv.salvageDir != "" {
+	if inv.salvageSource != "" {
 		return inv.salvageTo(path)
 	}
 	client, err := inv.newClient()
@@ -116,7 +121,7 @@ func backUpToFile(
 	if err := os.Rename(partialPath, path); err != nil {
 		return header, fmt.Errorf("renaming the backup file: %w", err)
 	}
-	return header, nil
+	return header, syncDir(filepath.Dir(path))
 }
 
 // countingWriter counts the bytes written to dst.
@@ -237,10 +242,13 @@ func runRestore(_ context.Context, inv *invocation) error {
 		return err
 	}
 	restoreInto := func(dir string) error {
-		return raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log)
+		return withSalvageAdvice(raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log))
 	}
 	if inv.keepOldData {
-		// The --move-aside flag is set. Restore into a staging directory, and move the old data to a
+		if err := raftnode.CheckMovable(inv.dataDir, filepath.Base(path)); err != nil {
+			return err
+		}
+		// Restore into a staging directory, and move the old data to a
 		// subdirectory only if that succeeds.
 		oldDataDir, err := replaceContents(inv.dataDir, restoreInto)
 		if err != nil {

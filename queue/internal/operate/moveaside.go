@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
@@ -23,7 +22,7 @@ func replaceContents(dir string, fill func(emptyDir string) error) (oldDataDir s
 	if err != nil {
 		return "", err
 	}
-	unlock, err := lockFiles(dir, oldEntries)
+	unlock, err := raftnode.LockDir(dir)
 	if err != nil {
 		return "", err
 	}
@@ -67,33 +66,6 @@ func listContents(dir string) ([]os.DirEntry, error) {
 		}
 	}
 	return contents, nil
-}
-
-// lockFiles takes an exclusive lock on each regular file among entries. A running queue node holds such a
-// lock on its Raft log, so lockFiles fails if a node is using dir.
-func lockFiles(dir string, entries []os.DirEntry) (unlock func(), err error) {
-	var files []*os.File
-	unlock = func() {
-		for _, file := range files {
-			_ = file.Close() // nothing was written
-		}
-	}
-	for _, entry := range entries {
-		if !entry.Type().IsRegular() {
-			continue
-		}
-		file, err := os.Open(filepath.Join(dir, entry.Name()))
-		if err != nil {
-			unlock()
-			return nil, fmt.Errorf("opening the old data: %w", err)
-		}
-		files = append(files, file)
-		if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-			unlock()
-			return nil, fmt.Errorf("%s is in use by a running node: stop it first: %w", dir, err)
-		}
-	}
-	return unlock, nil
 }
 
 // moveEntries renames entries from one directory into another, and syncs both.

@@ -18,7 +18,7 @@ import (
 const inspectHelp = `Inspect a backup file, or the data directory of a stopped node (PATH, --data-dir or
 QUEUE_DATA_DIR). Print its owner, log range, snapshots and membership, a summary and hash of the
 state after the last entry, and any reason why a node would reject the directory. Equal states have
-equal hashes. The last entries of a log may be uncommitted.
+equal hashes. The last entries of a log may be uncommitted. Every stored checksum is verified.
 
 Nothing is changed: the command works on a copy, for which the temporary directory needs space.
 
@@ -33,7 +33,7 @@ directory first. The command asks for the installation ID as confirmation.
 
 Writes that had not reached this node are lost, and its uncommitted entries become committed. Never
 start a former member on its old data directory: two of them would form the old cluster again.
-Empty their directories and add them under new names with "queue add".
+Move their directories away and add them under new names with "queue add".
 
 Examples:
   queue recover --data-dir /data
@@ -116,9 +116,9 @@ func runInspect(_ context.Context, inv *invocation) error {
 	return err
 }
 
-// withTempDir calls fn with an empty temporary directory and removes the directory afterwards.
-func withTempDir(fn func(dir string) error) (err error) {
-	dir, err := os.MkdirTemp("", "queue-inspect-")
+// withTempDir calls fn with an empty directory in parent, or in TMPDIR if that is "", and removes it afterwards.
+func withTempDir(parent string, fn func(dir string) error) (err error) {
+	dir, err := os.MkdirTemp(parent, "queue-inspect-")
 	if err != nil {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
@@ -127,7 +127,7 @@ func withTempDir(fn func(dir string) error) (err error) {
 }
 
 func (inv *invocation) inspectDirectory(path string) (report *inspectReport, err error) {
-	err = withTempDir(func(tempDir string) error {
+	err = withTempDir("", func(tempDir string) error {
 		inspection, err := raftnode.Inspect(path, tempDir, inv.log)
 		if err != nil {
 			return err
@@ -163,7 +163,7 @@ func (inv *invocation) inspectBackup(path string) (report *inspectReport, err er
 	if err != nil {
 		return nil, err
 	}
-	err = withTempDir(func(tempDir string) error {
+	err = withTempDir("", func(tempDir string) error {
 		state, err := raftnode.ReadState(stateReader, stateReader.Header.Index, tempDir, inv.log)
 		if err != nil {
 			return err
@@ -172,7 +172,7 @@ func (inv *invocation) inspectBackup(path string) (report *inspectReport, err er
 		report.Backup = &stateReader.Header
 		return nil
 	})
-	return report, err
+	return report, withSalvageAdvice(err)
 }
 
 func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
@@ -259,7 +259,7 @@ func runRecover(_ context.Context, inv *invocation) error {
 	inv.printLine("%s will become the only member, with all data up to entry %d. "+
 		"Any later entries on the other nodes will be lost.", node, report.Index)
 	inv.printLine("Never start the other members on their old data directories: " +
-		"empty the directories and add the nodes under new names.")
+		"move the directories away and add the nodes under new names.")
 	// The --installation flag gives the ID in advance, in place of the prompt.
 	confirmation := inv.confirmedInstallationID
 	if confirmation == "" {

@@ -81,7 +81,7 @@ type invocation struct {
 	// confirm a recovery.
 	apiEndpoints, secretsDir, dataDir, confirmedInstallationID, transferTarget string
 	jsonOutput, force, allowEvenVoters, printAsEnvValue, addAsNonVoter         bool
-	salvageDir                                                                 string
+	salvageSource                                                              string
 	keepOldData                                                                bool
 	timeout                                                                    time.Duration
 }
@@ -191,7 +191,8 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 			"`name` of the voter to make leader (default: the most up-to-date voter)")
 	case "backup":
 		f.BoolVar(&inv.force, "force", false, "replace FILE if it exists")
-		f.StringVar(&inv.salvageDir, "salvage", "", "save what is intact in this data `directory` of a stopped node")
+		f.StringVar(&inv.salvageSource, "salvage", "",
+			"save what is intact at this `path`: a damaged backup, or the data directory of a stopped node")
 	case "restore":
 		f.BoolVar(&inv.keepOldData, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":

@@ -5,28 +5,43 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/operate/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // salvageTo implements "queue backup --salvage".
 func (inv *invocation) salvageTo(path string) error {
-	entries, err := listContents(inv.salvageDir)
+	info, err := os.Stat(inv.salvageSource)
 	if err != nil {
-		return err
+		return fmt.Errorf("reading what to salvage: %w", err)
 	}
-	unlock, err := lockFiles(inv.salvageDir, entries)
-	if err != nil {
-		return err
+	if target, err := os.Stat(path); err == nil && os.SameFile(info, target) {
+		return usagef("%s would replace the damaged backup: choose another FILE", path)
 	}
-	defer unlock()
-	return withTempDir(func(tempDir string) error {
-		state, err := raftnode.Salvage(inv.salvageDir, tempDir, inv.log)
+	salvage := inv.salvageBackup
+	if info.IsDir() {
+		unlock, err := raftnode.LockNodeDir(inv.salvageSource)
 		if err != nil {
-			return fmt.Errorf("cannot salvage %s; keep it, and restore an earlier backup with --move-aside: %w",
-				inv.salvageDir, err)
+			return err
+		}
+		defer unlock()
+		salvage = func(scratchDir string) (*raftnode.SalvagedState, error) {
+			return raftnode.Salvage(inv.salvageSource, scratchDir, inv.log)
+		}
+	}
+	tempParent := filepath.Dir(path) // a container's TMPDIR may be small or read-only
+	if path == stdioPath {
+		tempParent = ""
+	}
+	return withTempDir(tempParent, func(tempDir string) error {
+		state, err := salvage(tempDir)
+		if err != nil {
+			return fmt.Errorf("cannot salvage %s: %w. Keep it, and restore an earlier backup with --move-aside",
+				inv.salvageSource, err)
 		}
 		if path == stdioPath {
 			err = inv.writeSalvaged(inv.Out, state)
@@ -36,15 +51,43 @@ func (inv *invocation) salvageTo(path string) error {
 		if err := errors.Join(err, state.Close()); err != nil {
 			return err
 		}
-		fmt.Fprintf(inv.Err, "salvaged installation %s up to entry %d\n", state.Installation, state.Index)
-		if state.LastLogIndex > state.Index {
-			fmt.Fprintf(inv.Err, "LOST: entries %d to %d. Calls, messages and data written in them are missing, "+
-				"and calls that finished in them run again.\n", state.Index+1, state.LastLogIndex)
-		} else {
-			fmt.Fprintln(inv.Err, "No later entry was found. If the end of the log is damaged, the last writes are lost.")
-		}
+		inv.printLosses(state, info.IsDir())
 		return nil
 	})
+}
+
+func (inv *invocation) salvageBackup(scratchDir string) (*raftnode.SalvagedState, error) {
+	file, err := os.Open(inv.salvageSource)
+	if err != nil {
+		return nil, fmt.Errorf("opening the backup: %w", err)
+	}
+	defer file.Close()
+	reader, err := backup.NewReader(file)
+	if err != nil {
+		return nil, err
+	}
+	return raftnode.SalvageBackup(reader, int64(reader.Header.Size), scratchDir, inv.log)
+}
+
+func (inv *invocation) printLosses(state *raftnode.SalvagedState, hasLog bool) {
+	fmt.Fprintf(inv.Err, "salvaged installation %s up to entry %d\n", state.Installation, state.Index)
+	for _, payload := range state.LostPayloads {
+		fmt.Fprintf(inv.Err, "LOST: %s. Reading or delivering it fails.\n", payload)
+	}
+	if state.LastLogIndex > state.Index {
+		fmt.Fprintf(inv.Err, "LOST: entries %d to %d. Calls, messages and data written in them are missing, "+
+			"and calls that finished in them run again.\n", state.Index+1, state.LastLogIndex)
+	} else if hasLog {
+		fmt.Fprintln(inv.Err, "No later entry was found. If the end of the log is damaged, the last writes may be lost.")
+	}
+}
+
+// withSalvageAdvice adds advice to an error about a damaged backup.
+func withSalvageAdvice(err error) error {
+	if errors.Is(err, backup.ErrInvalid) || errors.Is(err, statestore.ErrDamaged) {
+		return fmt.Errorf("%w. Use another backup, or save what is intact with `queue backup --salvage FILE NEW-FILE`", err)
+	}
+	return err
 }
 
 // saveSalvaged writes a backup file, which appears only when it is complete.
@@ -59,7 +102,7 @@ func (inv *invocation) saveSalvaged(path string, state *raftnode.SalvagedState) 
 	if err := os.Rename(file.Name(), path); err != nil {
 		return fmt.Errorf("renaming the backup file: %w", err)
 	}
-	return nil
+	return syncDir(filepath.Dir(path))
 }
 
 func (inv *invocation) writeSalvaged(dst io.Writer, state *raftnode.SalvagedState) error {

@@ -42,10 +42,54 @@ func existingDataFiles(dir string) []string {
 }
 
 func isNodeDir(dir string) bool {
-	return slices.ContainsFunc([]string{disk.IdentityFile, logstore.BoltFile}, func(name string) bool {
+	markers := []string{disk.IdentityFile, logstore.BoltFile, filepath.Join(stateDir, "state.db")}
+	return slices.ContainsFunc(markers, func(name string) bool {
 		info, err := os.Stat(filepath.Join(dir, name))
 		return err == nil && info.Mode().IsRegular()
 	})
+}
+
+// LockDir fails if a node is running on dir, and otherwise keeps nodes from opening its log.
+func LockDir(dir string) (unlock func(), err error) {
+	file, err := os.Open(filepath.Join(dir, logstore.BoltFile))
+	if os.IsNotExist(err) {
+		return func() {}, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w (run this command as the user that runs the node)", err)
+	}
+	unlock = func() { _ = file.Close() } // nothing was written
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		unlock()
+		return nil, fmt.Errorf("%s is in use by a running node: stop it first: %w", dir, err)
+	}
+	return unlock, nil
+}
+
+// LockNodeDir is like LockDir, but also fails if dir has no node's data.
+func LockNodeDir(dir string) (unlock func(), err error) {
+	unlock, err = LockDir(dir)
+	if err == nil && !isNodeDir(dir) {
+		unlock()
+		return nil, fmt.Errorf("%s: %w (in a stack's state directory, use queue-0)", dir, ErrNoRaftLog)
+	}
+	return unlock, err
+}
+
+// CheckMovable returns an error if dir has no node's data, but other files than the backup that is being restored.
+func CheckMovable(dir, backupName string) error {
+	if isNodeDir(dir) {
+		return nil
+	}
+	entries, _ := os.ReadDir(dir) // CheckReplaceable reports the error
+	for _, entry := range entries {
+		name := entry.Name()
+		isOurs := IsSetAside(name) || slices.Contains(dataFiles, name) || name == "ballast" || name == backupName
+		if !isOurs && !strings.HasPrefix(name, ".") { // file servers and images put hidden files in empty volumes
+			return fmt.Errorf("%s contains %s and is not a queue node's data directory: correct QUEUE_DATA_DIR", dir, name)
+		}
+	}
+	return nil
 }
 
 // CheckReplaceable returns an error if the named node would not find, or could not open, data that this process
@@ -53,11 +97,12 @@ func isNodeDir(dir string) bool {
 func CheckReplaceable(dir, nodeName string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !os.IsNotExist(err) {
-		return fmt.Errorf("listing the data directory: %w", err)
+		return fmt.Errorf("listing the data directory (run this command as the user that runs the node): %w", err)
 	}
 	for _, entry := range entries {
 		child := filepath.Join(dir, entry.Name())
-		if !IsSetAside(entry.Name()) && isNodeDir(child) && !isNodeDir(dir) {
+		isNamedAfterNode := entry.IsDir() && entry.Name() == nodeName
+		if isNamedAfterNode || (!IsSetAside(entry.Name()) && isNodeDir(child) && !isNodeDir(dir)) {
 			return fmt.Errorf("%s is not a queue node's data directory, but %s is: correct QUEUE_DATA_DIR", dir, child)
 		}
 	}

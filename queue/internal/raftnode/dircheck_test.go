@@ -15,7 +15,7 @@ import (
 func newDamagedDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "queue-0")
-	if err := errors.Join(os.Mkdir(dir, 0o700), disk.WriteIdentity(dir, disk.Identity{NodeName: "queue-0"}),
+	if err := errors.Join(os.Mkdir(dir, 0o700), disk.WriteIdentity(dir, disk.Identity{NodeName: "queue-0", ClusterID: "the-cluster"}),
 		os.WriteFile(filepath.Join(dir, logstore.BoltFile), []byte("only copy"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -56,6 +56,13 @@ func TestWrongDirectoryOrOwnerIsNotReplaceable(t *testing.T) {
 	if err := CheckReplaceable(filepath.Dir(dir), "queue-0"); err == nil || !strings.Contains(err.Error(), dir) {
 		t.Errorf("the parent directory: %v", err)
 	}
+	other := t.TempDir()
+	if err := os.WriteFile(filepath.Join(other, "notes"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if CheckMovable(other, "backup") == nil || CheckMovable(other, "notes") != nil || CheckMovable(dir, "-") != nil {
+		t.Error("only a node's data and the backup may be moved aside")
+	}
 	if os.Geteuid() != 0 {
 		return
 	}
@@ -64,5 +71,15 @@ func TestWrongDirectoryOrOwnerIsNotReplaceable(t *testing.T) {
 	}
 	if err := CheckReplaceable(dir, "queue-0"); err == nil || !strings.Contains(err.Error(), "--user 65532:65532") {
 		t.Errorf("another user's directory: %v", err)
+	}
+}
+
+func TestStoredMembershipOverridesOutdatedConfiguration(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(*Config) {})
+	c.mustPropose(acceptCallCommands(1, nil))
+	c.kill(0)
+	if node := c.configs[0]; CheckOtherMember(node.Dir, node.Name, []string{node.Name, "removed"}) == nil {
+		t.Error("the only member may rejoin")
 	}
 }

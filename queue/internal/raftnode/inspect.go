@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
@@ -79,13 +78,17 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *DataDirReport, err er
 	if err := r.recordIfDamaged(dataDir.describeLog(r)); err != nil {
 		return nil, err
 	}
-	return r, r.recordIfDamaged(dataDir.replayLog(r))
+	err = dataDir.replayLog(r)
+	if r.State == nil {
+		return nil, err
+	}
+	return r, r.recordIfDamaged(err)
 }
 
 // recordIfDamaged adds a corruption error to Problems and returns nil, so that the rest of the report is
 // still produced. It returns other errors unchanged.
 func (r *DataDirReport) recordIfDamaged(err error) error {
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, ErrDamaged) || errors.Is(err, statestore.ErrDamaged) {
 		if !slices.ContainsFunc(r.Problems, func(p error) bool { return p.Error() == err.Error() }) {
 			r.Problems = append(r.Problems, err)
 		}
@@ -146,18 +149,12 @@ func (d *offlineDir) replayLog(r *DataDirReport) error {
 
 // copyDataDir copies the files that make up a node's data. It locks raft.db, so it fails if a node is
 // running.
-func copyDataDir(dir, dst string) (err error) {
-	path := filepath.Join(dir, logstore.BoltFile)
-	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
-	}
-	options := statestore.RaftLogBoltOptions()
-	options.ReadOnly = true
-	lock, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
+func copyDataDir(dir, dst string) error {
+	unlock, err := LockNodeDir(dir)
 	if err != nil {
-		return fmt.Errorf("opening the raft log (is a node running on %s?): %w", dir, err)
+		return err
 	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
+	defer unlock()
 	for _, name := range []string{
 		logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, logstore.SegmentsDir, stateDir,
 	} {

@@ -70,7 +70,7 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 		return nil, err
 	}
 	if d.diskLog, err = logstore.OpenDiskLog(dir, kind); err != nil {
-		return nil, fmt.Errorf("%w (is a node running on it?)", err)
+		return nil, err
 	}
 	d.checksummedLog = logstore.NewOfflineLog(d.diskLog)
 	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummedLog); err != nil {

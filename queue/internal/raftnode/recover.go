@@ -25,6 +25,9 @@ type RecoveryResult struct {
 // self describes the node as it is configured now. Its addresses, if set, replace those in the log. Its name
 // is used if the directory has lost its identity file, which names its node and cluster.
 func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult, err error) {
+	if err := checkOwner(dir); err != nil {
+		return nil, err
+	}
 	dataDir, err := openOffline(dir, log)
 	if err != nil {
 		return nil, err

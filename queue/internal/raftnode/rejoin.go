@@ -7,30 +7,55 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
+	"strings"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// CheckOtherMember returns an error if a node has no other member to copy data from. configuredNames are the
-// names in QUEUE_MEMBERS, which may be unset or older than the directory's peer records.
+// CheckOtherMember returns an error if a node has no other member to copy data from. configuredNames are the names in
+// QUEUE_MEMBERS.
 func CheckOtherMember(dir, nodeName string, configuredNames []string) error {
-	if len(configuredNames) == 0 && len(existingDataFiles(dir)) == 0 {
-		return nil // the members are unknown, and there is nothing to lose
+	if hasOtherMember(dir, nodeName, configuredNames) {
+		return nil
+	}
+	return fmt.Errorf("%s has no other member to copy the data from, so nothing was changed. %s. If members were added "+
+		"that the directory does not record, move it away and repeat this command with them in QUEUE_MEMBERS",
+		nodeName, salvageAdvice(dir, nodeName))
+}
+
+// hasOtherMember trusts the stored membership first, because the configured one may be unset or outdated.
+func hasOtherMember(dir, nodeName string, configuredNames []string) bool {
+	if servers := logstore.SalvageMembership(dir); len(servers) > 0 {
+		return slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) != nodeName })
+	}
+	if len(configuredNames) > 0 {
+		return slices.ContainsFunc(configuredNames, func(name string) bool { return name != nodeName })
 	}
 	var peers map[string]json.RawMessage
 	if raw, err := os.ReadFile(filepath.Join(dir, peersFile)); err == nil {
 		_ = json.Unmarshal(raw, &peers) // damaged records name no member
 	}
-	delete(peers, nodeName)
-	if len(peers) > 0 || slices.ContainsFunc(configuredNames, func(name string) bool { return name != nodeName }) {
-		return nil
+	// The members are unknown. A directory that has never been part of a cluster has nothing to lose.
+	identity, _, err := disk.ReadIdentity(dir)
+	isUnused := err == nil && (identity.ClusterID == "" || identity.IsRefilling)
+	return len(peers) > 0 || isUnused
+}
+
+// salvageAdvice returns the instructions for a damaged node that has the only copy.
+func salvageAdvice(dir, nodeName string) string {
+	program := "queue"
+	if path, _ := os.Executable(); filepath.Base(path) == "slimfaas" {
+		program = "slimfaas queue"
 	}
-	return fmt.Errorf("%s has no other member to copy the data from, so nothing was changed. If the cluster has "+
-		"other members, list them in QUEUE_MEMBERS. Otherwise save what is intact with "+
-		"`queue backup --salvage %s FILE`, and run `queue restore --move-aside FILE`", nodeName, dir)
+	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+	return fmt.Sprintf("The data directory may be the only copy: do not delete it. Stop the node, save what is intact "+
+		"with `%[1]s backup --salvage %[2]s %[3]s`, which prints what is lost, and then run "+
+		"`QUEUE_NAME=%[4]s %[1]s restore --move-aside --data-dir %[2]s %[3]s` (docs/operations/queue.md)",
+		program, quote(dir), quote(filepath.Join(dir, "salvaged.backup")), nodeName)
 }
 
 // PrepareRejoin moves a node's data to a subdirectory, so that the leader sends the node a full copy of
@@ -55,15 +80,11 @@ func PrepareRejoin(dir, nodeName, clusterID string) error {
 	case hasIdentity && identity.ClusterID != "" && identity.ClusterID != clusterID:
 		return fmt.Errorf("%s belongs to cluster %s: %w", dir, identity.ClusterID, ErrForeignDir)
 	}
-	// A running node holds a lock on this database file.
-	logPath := filepath.Join(dir, logstore.BoltFile)
-	if f, err := os.OpenFile(logPath, os.O_RDWR, 0); err == nil {
-		lockErr := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		_ = f.Close() // this also unlocks it
-		if lockErr != nil {
-			return fmt.Errorf("%s is in use by a running node: stop it first: %w", logPath, lockErr)
-		}
+	unlock, err := LockDir(dir)
+	if err != nil {
+		return err
 	}
+	defer unlock()
 	// The identity file is replaced last, so that after an interrupted move the node refuses to start: the
 	// old identity expects a log.
 	if err := setDataAside(dir); err != nil {

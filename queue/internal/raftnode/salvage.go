@@ -3,6 +3,7 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"path/filepath"
 
@@ -17,7 +18,8 @@ import (
 type SalvagedState struct {
 	BackupStream
 	Installation string
-	LastLogIndex uint64 // of the last intact entry; those after Index are lost
+	LastLogIndex uint64   // of the last intact entry; those after Index are lost
+	LostPayloads []string // describes the payloads that are marked as lost
 	store        *statestore.Store
 }
 
@@ -26,8 +28,8 @@ func (s *SalvagedState) Close() error { return errors.Join(s.BackupStream.Close(
 
 // Salvage builds a backup from a stopped node's damaged directory, which it does not change. It applies the log
 // to a copy of the state file, up to the first damaged entry that the state needs, because later entries depend on
-// that one. If the state file is unusable and the log was never compacted, it starts from an empty state instead.
-// scratchDir must be empty.
+// that one. If the state file is damaged and the log was never compacted, it starts from an empty state instead,
+// unless that loses entries. scratchDir must be empty.
 func Salvage(dir, scratchDir string, log *slog.Logger) (*SalvagedState, error) {
 	entries, err := logstore.SalvageLog(dir)
 	if err != nil {
@@ -38,11 +40,32 @@ func Salvage(dir, scratchDir string, log *slog.Logger) (*SalvagedState, error) {
 		return nil, fmt.Errorf("copying the state: %w", err)
 	}
 	state, err := replayIntactEntries(stateCopy, entries, log)
-	if first, _ := entries.Bounds(); err == nil || first != 1 {
+	isComplete := err == nil && len(state.LostPayloads) == 0
+	if first, _ := entries.IntactBounds(); isComplete || first != 1 {
 		return state, err
 	}
-	log.Warn("the state file or one of its payloads cannot be read; rebuilding the state from the log")
-	return replayIntactEntries(filepath.Join(scratchDir, "rebuilt"), entries, log)
+	rebuilt, rebuildErr := replayIntactEntries(filepath.Join(scratchDir, "rebuilt"), entries, log)
+	switch {
+	case rebuildErr != nil:
+		return state, err
+	case err != nil:
+		return rebuilt, nil
+	case rebuilt.Index < state.Index:
+		return state, rebuilt.Close()
+	}
+	return rebuilt, state.Close()
+}
+
+// SalvageBackup is like Salvage for the state in a damaged backup, which has size bytes.
+func SalvageBackup(backup io.Reader, size int64, scratchDir string, log *slog.Logger) (*SalvagedState, error) {
+	if err := statestore.ExtractState(backup, size, scratchDir); err != nil {
+		return nil, err
+	}
+	noEntries, err := logstore.SalvageLog(scratchDir)
+	if err != nil {
+		return nil, err
+	}
+	return replayIntactEntries(scratchDir, noEntries, log)
 }
 
 func replayIntactEntries(dir string, entries logstore.SalvagedLog, log *slog.Logger) (_ *SalvagedState, err error) {
@@ -61,7 +84,7 @@ func replayIntactEntries(dir string, entries logstore.SalvagedLog, log *slog.Log
 		return nil, err
 	}
 	state := &SalvagedState{store: store, BackupStream: BackupStream{Index: store.DurableIndex(), Term: 1}}
-	_, state.LastLogIndex = entries.Bounds()
+	_, state.LastLogIndex = entries.IntactBounds()
 	var entry raft.Log
 	if entries.GetLog(state.LastLogIndex, &entry) == nil {
 		state.Term = entry.Term

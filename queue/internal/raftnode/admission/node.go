@@ -340,8 +340,9 @@ func RejoinAdvice(cluster string) string {
 	if cluster == "" {
 		cluster = "<installation ID from GET /cluster>"
 	}
-	return "To discard the directory's contents and copy the data from the other nodes, run `queue rejoin " + cluster +
-		"` on this node, or start it with an empty data directory and QUEUE_REJOIN set to that ID (docs/operations/queue.md)"
+	return "To move the directory's contents aside and copy the data from the other nodes, run `queue rejoin " +
+		cluster + "` on this node, or start it with a new, empty data directory and QUEUE_REJOIN set to that ID " +
+		"(docs/operations/queue.md)"
 }
 
 // joinAdvice returns the instructions for a node that the cluster does not know.
