@@ -52,6 +52,7 @@ func TestCompose(t *testing.T) {
 		{"Groups", testExclusiveGroup},
 		{"Jobs", testJobsExample},
 		{"Stored", testOldStateFiles},
+		{"Backup", testDocumentedRestore},
 		{"Deaths", testComponentCrashes},
 		{"Partition", testQueuePartition},
 		{"Users", testRandomUserActions},

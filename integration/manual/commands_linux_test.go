@@ -153,7 +153,7 @@ func (s *shell) check(t *testing.T, page string, c command, retry bool) {
 // skipUnlessInstalled skips a page whose examples need a program that is missing.
 func skipUnlessInstalled(t *testing.T, blocks []block) {
 	t.Helper()
-	for _, program := range []string{"curl", "node", "redis-server", "openssl"} {
+	for _, program := range []string{"curl", "node", "redis-server", "openssl", "jq"} {
 		isUsed := slices.ContainsFunc(blocks, func(b block) bool { return strings.Contains(b.text, program+" ") })
 		if _, err := exec.LookPath(program); err != nil && isUsed {
 			t.Skipf("%s is not installed", program)

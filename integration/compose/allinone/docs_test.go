@@ -9,9 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/internal/docpage"
 )
 
 const (
@@ -22,20 +23,7 @@ const (
 // readDocsBlock returns the first code block in the given language between a heading and the next heading.
 func readDocsBlock(t *testing.T, path, heading, language string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../" + path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, found := strings.Cut(string(page), "\n"+heading+"\n")
-	if !found {
-		t.Fatalf("%s has no heading %q", path, heading)
-	}
-	section, _, _ := strings.Cut(text, "\n#")
-	block := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(section)
-	if block == nil {
-		t.Fatalf("%s has no %s block under %q", path, language, heading)
-	}
-	return block[1]
+	return docpage.Blocks(t, "../../../"+path, heading, language)[0]
 }
 
 // runDocumentedCommands runs each line of text in order and returns the outputs by command line.
@@ -45,9 +33,9 @@ func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 	// The shell function maps `docker compose` to $COMPOSE, which may be docker-compose.
 	const shellFunctions = `docker() { if [ "$1" = compose ]; then shift; $COMPOSE "$@"; else command docker "$@"; fi; }; curl() { command curl -sSf "$@"; }; `
 	outputs := map[string]string{}
-	for documented := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+	for documented := range strings.SplitSeq(strings.ReplaceAll(strings.TrimSpace(text), "\\\n", ""), "\n") {
 		line := strings.ReplaceAll(documented, "/var/run/docker.sock:", engineSocket()+":")
-		line = strings.Replace(line, "exec slimfaas", "exec -T slimfaas", 1) // there is no terminal here
+		line = strings.Replace(line, "compose exec slimfaas", "compose exec -T slimfaas", 1) // there is no terminal here
 		eventually(t, line, func() error {
 			command := exec.CommandContext(t.Context(), "bash", "-c", shellFunctions+line)
 			command.Dir = dir
@@ -128,4 +116,22 @@ func TestDocsExampleWithoutComposeFile(t *testing.T) {
 		t.Errorf("the function returned %q", body)
 	}
 	checkDashboard(t, "slimfaas", "hello")
+
+	procedure := docpage.Blocks(t, "../../../docs/operations/queue.md", "### In the single container", "sh")
+	dir := t.TempDir()
+	callInBackup := runAsyncCall(t, "hello")
+	runDocumentedCommands(t, dir, procedure[0])
+	callAfterBackup := runAsyncCall(t, "hello")
+	for _, mistake := range [][2]string{{"--user 65532:65532", ""}, {"/data/queue-0", "/data"}} {
+		command := exec.CommandContext(t.Context(), "bash", "-ec", strings.Replace(procedure[1], mistake[0], mistake[1], 1))
+		command.Dir = dir
+		if out, err := command.CombinedOutput(); err == nil || !strings.Contains(string(out), mistake[0]) {
+			t.Fatalf("a restore without %s must fail and name it: %v\n%s", mistake[0], err, out)
+		}
+	}
+	runDocumentedCommands(t, dir, procedure[1])
+	expectCallSucceeded(t, callInBackup)
+	if status, body, _ := sendRequest(t, "GET", "/async-calls/"+callAfterBackup); status != 404 {
+		t.Errorf("the call after the backup: %d %s", status, body)
+	}
 }
