@@ -43,7 +43,7 @@ func TestChaosBitFlips(t *testing.T) {
 var (
 	advisedCommand = regexp.MustCompile("`((?:QUEUE_\\w+=\\S+ )*queue (?:rejoin|backup|restore) [^`]+)`")
 	stateHash      = regexp.MustCompile(`state after entry \d+, hash \w+`)
-	lostPayload    = regexp.MustCompile(`LOST: payload|marked as lost`)
+	lostPayload    = regexp.MustCompile(`LOST: the content|marked a damaged payload as lost`)
 )
 
 type bitFlipper struct {

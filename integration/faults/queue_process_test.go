@@ -30,7 +30,13 @@ func takeOverQueueNodes(t *testing.T, c *cluster.Cluster) (nodes []*queueProcess
 	for _, name := range c.Queues() {
 		environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", c.PID(name)))
 		harness.Must(t, err)
-		env := strings.Split(string(bytes.TrimRight(environ, "\x00")), "\x00")
+		// Copy only the settings, because the supervisor ends whatever has the rest of a dead child's environment.
+		env := append(c.Env(), "LOG_FORMAT=text")
+		for variable := range strings.SplitSeq(string(environ), "\x00") {
+			if strings.HasPrefix(variable, "QUEUE_") {
+				env = append(env, variable)
+			}
+		}
 		node := &queueProcess{t: t, c: c, name: name, env: append(env, "PATH="+cluster.Bin())}
 		c.Kill(name)
 		node.start()

@@ -72,7 +72,7 @@ func (inv *invocation) salvageBackup(scratchDir string) (*raftnode.SalvagedState
 func (inv *invocation) printLosses(state *raftnode.SalvagedState, hasLog bool) {
 	fmt.Fprintf(inv.Err, "salvaged installation %s up to entry %d\n", state.Installation, state.Index)
 	for _, payload := range state.LostPayloads {
-		fmt.Fprintf(inv.Err, "LOST: %s. Reading or delivering it fails.\n", payload)
+		fmt.Fprintf(inv.Err, "LOST: the content of %s. Reading or delivering it fails.\n", payload)
 	}
 	if state.LastLogIndex > state.Index {
 		fmt.Fprintf(inv.Err, "LOST: entries %d to %d. Calls, messages and data written in them are missing, "+

@@ -2,6 +2,9 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
@@ -9,11 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// onlyCopyAdvice returns the instructions for a node that cannot copy its data from another.
-func onlyCopyAdvice(dir string) string {
-	return "This node is the only member, so do not delete its data directory. Save what is intact with " +
-		"`queue backup --salvage " + dir + " salvaged.backup`, then run `queue restore --move-aside salvaged.backup` " +
-		"(docs/operations/queue.md)"
+// onlyCopyAdvice returns the instructions for a damaged node that has the only copy.
+func onlyCopyAdvice(dir, nodeName string, configuredNames []string) string {
+	program := "queue"
+	if path, _ := os.Executable(); filepath.Base(path) == "slimfaas" {
+		program = "slimfaas queue"
+	}
+	env := "QUEUE_NAME=" + nodeName
+	if len(configuredNames) > 1 {
+		env += " QUEUE_MEMBERS=" // a restore would bring back the former members
+	}
+	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+	return fmt.Sprintf("The data directory may be the only copy: do not delete it. Stop the node, save what is intact "+
+		"with `%[1]s backup --salvage %[2]s %[3]s`, which prints what is lost, and then run "+
+		"`%[4]s %[1]s restore --move-aside --data-dir %[2]s %[3]s` (docs/operations/queue.md)",
+		program, quote(dir), quote(filepath.Join(dir, "salvaged.backup")), env)
 }
 
 // advisedError is an error whose message ends with what the operator should do.
@@ -37,9 +50,12 @@ func (n *Node) withAdvice(err error) error {
 	if message == err.Error() && !errors.Is(err, statestore.ErrDamaged) && !errors.Is(err, ErrDamaged) {
 		return err
 	}
-	hasPeers := len(n.config.Members) > 1 || (n.addresses != nil && len(n.addresses.currentMembers()) > 1)
-	if !hasPeers {
-		advice = onlyCopyAdvice(n.config.Dir)
+	var names []string
+	for _, member := range n.config.Members {
+		names = append(names, member.Name)
+	}
+	if !hasOtherMember(n.config.Dir, n.config.Name, names) {
+		advice = onlyCopyAdvice(n.config.Dir, n.config.Name, names)
 	}
 	return advisedError{cause: err, message: message + ". " + advice}
 }

@@ -82,6 +82,9 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *DataDirReport, err er
 	if r.State == nil {
 		return nil, err
 	}
+	if err == nil {
+		err = verifyAndWarn(dataDir.store, log)
+	}
 	return r, r.recordIfDamaged(err)
 }
 

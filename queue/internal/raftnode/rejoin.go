@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,7 +23,7 @@ func CheckOtherMember(dir, nodeName string, configuredNames []string) error {
 	}
 	return fmt.Errorf("%s has no other member to copy the data from, so nothing was changed. %s. If members were added "+
 		"that the directory does not record, move it away and repeat this command with them in QUEUE_MEMBERS",
-		nodeName, salvageAdvice(dir, nodeName))
+		nodeName, onlyCopyAdvice(dir, nodeName, configuredNames))
 }
 
 // hasOtherMember trusts the stored membership first, because the configured one may be unset or outdated.
@@ -43,19 +42,6 @@ func hasOtherMember(dir, nodeName string, configuredNames []string) bool {
 	identity, _, err := disk.ReadIdentity(dir)
 	isUnused := err == nil && (identity.ClusterID == "" || identity.IsRefilling)
 	return len(peers) > 0 || isUnused
-}
-
-// salvageAdvice returns the instructions for a damaged node that has the only copy.
-func salvageAdvice(dir, nodeName string) string {
-	program := "queue"
-	if path, _ := os.Executable(); filepath.Base(path) == "slimfaas" {
-		program = "slimfaas queue"
-	}
-	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
-	return fmt.Sprintf("The data directory may be the only copy: do not delete it. Stop the node, save what is intact "+
-		"with `%[1]s backup --salvage %[2]s %[3]s`, which prints what is lost, and then run "+
-		"`QUEUE_NAME=%[4]s %[1]s restore --move-aside --data-dir %[2]s %[3]s` (docs/operations/queue.md)",
-		program, quote(dir), quote(filepath.Join(dir, "salvaged.backup")), nodeName)
 }
 
 // PrepareRejoin moves a node's data to a subdirectory, so that the leader sends the node a full copy of

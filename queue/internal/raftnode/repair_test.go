@@ -194,7 +194,7 @@ func TestMissingPayloadStopsNodeAndCanBeSalvaged(t *testing.T) {
 		_, err := n.Payload(2)
 		return errors.Is(err, statestore.ErrDamaged)
 	})
-	if err := <-n.FatalError(); !strings.Contains(err.Error(), onlyCopyAdvice(n.config.Dir)) {
+	if err := <-n.FatalError(); !strings.Contains(err.Error(), onlyCopyAdvice(n.config.Dir, n.config.Name, nil)) {
 		t.Error(err)
 	}
 	if names, err := markUnreadablePayloadsLost(n.store); err != nil || len(names) != 1 {

@@ -104,9 +104,12 @@ func ReadState(backup io.Reader, index uint64, scratchDir string, log *slog.Logg
 	return installAndLoad(store, log)
 }
 
-// installAndLoad installs the snapshot that the store has received and loads a state machine from it.
+// installAndLoad installs the snapshot that the store has received, verifies it, and loads a state machine from it.
 func installAndLoad(store *statestore.Store, log *slog.Logger) (state *fsm.Machine, err error) {
 	if err := store.InstallIncoming(); err != nil {
+		return nil, err
+	}
+	if err := verifyAndWarn(store, log); err != nil {
 		return nil, err
 	}
 	a, err := newApplier(store, log, func(error) {}) // no entry is applied, so fatal errors need no handler
@@ -115,4 +118,13 @@ func installAndLoad(store *statestore.Store, log *slog.Logger) (state *fsm.Machi
 	}
 	a.readMachine(func(m *fsm.Machine) { state = m })
 	return state, nil
+}
+
+// verifyAndWarn verifies a store, and logs the items whose payloads were lost earlier.
+func verifyAndWarn(store *statestore.Store, log *slog.Logger) error {
+	lost, err := verifyState(store)
+	if len(lost) > 0 {
+		log.Warn("the content of these items was lost earlier", "items", joinNames(lost))
+	}
+	return err
 }

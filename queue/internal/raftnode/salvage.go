@@ -19,7 +19,7 @@ type SalvagedState struct {
 	BackupStream
 	Installation string
 	LastLogIndex uint64   // of the last intact entry; those after Index are lost
-	LostPayloads []string // describes the payloads that are marked as lost
+	LostPayloads []string // names the items whose payloads had to be marked as lost
 	store        *statestore.Store
 }
 
@@ -104,6 +104,9 @@ func replayIntactEntries(dir string, entries logstore.SalvagedLog, log *slog.Log
 	a.readMachine(func(m *fsm.Machine) { state.Installation = m.InstallationID() })
 	if state.Installation == "" {
 		return nil, errors.New("found no intact data of a queue node")
+	}
+	if state.LostPayloads, err = markUnreadablePayloadsLost(store); err != nil {
+		return nil, err
 	}
 	snapshot, err := store.Snapshot(statestore.ForBackup)
 	if err != nil {

@@ -2,19 +2,27 @@ package raftnode
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-func TestSalvageKeepsWhatPrecedesNeededDamage(t *testing.T) {
+func TestSalvageLosesOnlyWhatIsDamaged(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(*Config) {})
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	if err := c.nodes[0].store.Flush(c.nodes[0].AppliedIndex()); err != nil {
+		t.Fatal(err)
+	}
+	earlyState := copyOpenDir(t, filepath.Join(c.configs[0].Dir, stateDir))
 	for i := range uint64(10) {
 		c.mustPropose(acceptCallCommands(i+1, fmt.Appendf(nil, "small-%d", i)))
 	}
@@ -25,28 +33,68 @@ func TestSalvageKeepsWhatPrecedesNeededDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.kill(0)
-	for damagedText, wantCalls := range map[string]uint64{"small-3": 12, "large": 10} {
-		dir := copyDir(t, c.configs[0].Dir)
-		segment := filepath.Join(dir, "log", "00000000000000000001.log")
-		content, err := os.ReadFile(segment)
-		if err != nil {
-			t.Fatal(err)
-		}
-		content[bytes.Index(content, []byte(damagedText))] ^= 1
-		if err := os.WriteFile(segment, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		salvaged, err := Salvage(dir, t.TempDir(), testLog(t))
-		if err != nil {
-			t.Fatalf("%s: %v", damagedText, err)
-		}
-		state, err := ReadState(salvaged, salvaged.Index, t.TempDir(), testLog(t))
-		if err := errors.Join(err, salvaged.Close()); err != nil {
-			t.Fatalf("%s: %v", damagedText, err)
-		}
-		calls := state.Counters()[0].Accepted
-		if lost := salvaged.LastLogIndex - salvaged.Index; calls != wantCalls || (lost == 0) != (wantCalls == 12) {
-			t.Errorf("%s: %d calls and %d lost entries, want %d calls", damagedText, calls, lost, wantCalls)
-		}
+	const segment = "log/00000000000000000001.log"
+	for name, test := range map[string]struct {
+		file, text          string
+		hasCrashed          bool
+		calls, lostPayloads int
+	}{
+		"entry that is no longer needed": {file: segment, text: "small-3", calls: 12},
+		"header of a segment":            {file: segment, text: "SFLOG", calls: 12},
+		"payload that only the log has":  {file: segment, text: "large", calls: 12, lostPayloads: 1},
+		"entry after the state":          {file: segment, text: "small-3", hasCrashed: true, calls: 3},
+		"payload that the log has too":   {file: "state/state.db", text: "small-3", calls: 12},
+		"bucket":                         {file: "state/state.db", text: "references", calls: 12},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := copyDir(t, c.configs[0].Dir)
+			if test.hasCrashed {
+				replaceDir(t, filepath.Join(dir, stateDir), earlyState)
+			}
+			path := filepath.Join(dir, test.file)
+			content, err := os.ReadFile(path)
+			if err := errors.Join(err, os.WriteFile(path, damageText(content, test.text), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			salvaged, err := Salvage(dir, t.TempDir(), testLog(t))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if lostEntries := salvaged.LastLogIndex > salvaged.Index; lostEntries != test.hasCrashed {
+				t.Errorf("salvaged %d of %d entries", salvaged.Index, salvaged.LastLogIndex)
+			}
+			backup := damageText(checkSalvaged(t, salvaged, test.calls, test.lostPayloads), "small-1")
+
+			// An earlier release computed a backup's checksum over the damaged payload.
+			end := len(backup) - 4
+			binary.BigEndian.PutUint32(backup[end:], crc32.Checksum(backup[:end], crc32.MakeTable(crc32.Castagnoli)))
+			err = Restore(t.TempDir(), "a", c.configs[0].Members, salvaged.Index, 1, bytes.NewReader(backup), testLog(t))
+			if !errors.Is(err, statestore.ErrDamaged) {
+				t.Errorf("restoring a damaged payload: %v", err)
+			}
+			if salvaged, err = SalvageBackup(bytes.NewReader(backup), int64(len(backup)), t.TempDir(), testLog(t)); err != nil {
+				t.Fatal(err)
+			}
+			checkSalvaged(t, salvaged, test.calls, 1)
+		})
 	}
+}
+
+func damageText(content []byte, text string) []byte {
+	return bytes.ReplaceAll(content, []byte(text), []byte(text[:len(text)-1]+"?"))
+}
+
+// checkSalvaged verifies and closes a salvaged state, and returns its bytes.
+func checkSalvaged(t *testing.T, salvaged *SalvagedState, wantCalls, wantLostPayloads int) []byte {
+	t.Helper()
+	backup, err := io.ReadAll(salvaged)
+	state, stateErr := ReadState(bytes.NewReader(backup), salvaged.Index, t.TempDir(), testLog(t))
+	if err := errors.Join(err, stateErr, salvaged.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if calls := int(state.Counters()[0].Accepted); calls != wantCalls || len(salvaged.LostPayloads) != wantLostPayloads {
+		t.Errorf("%d calls and lost %v, want %d and %d lost", calls, salvaged.LostPayloads, wantCalls, wantLostPayloads)
+	}
+	return backup
 }
