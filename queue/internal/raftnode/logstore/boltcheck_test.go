@@ -18,7 +18,8 @@ func TestDamageDoesNotDiscardTheVote(t *testing.T) {
 		content, readErr := os.ReadFile(path)
 		damaged := []byte(text)
 		damaged[3] ^= 1
-		if err := errors.Join(err, readErr, os.WriteFile(path, bytes.ReplaceAll(content, []byte(text), damaged), 0o600)); err != nil {
+		content = bytes.ReplaceAll(content, []byte(text), damaged)
+		if err := errors.Join(err, readErr, os.WriteFile(path, content, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		if err := errors.Join(NewOfflineLog(log).SetUint64([]byte("CurrentTerm"), 2), log.Close()); !errors.Is(err, ErrDamaged) {

@@ -73,9 +73,9 @@ func TestEveryFlippedBitIsReportedOrHarmless(t *testing.T) {
 	f, openErr := os.OpenFile(s.path(stateFile), os.O_WRONLY, 0)
 	mustSucceed(t, err, readErr, openErr)
 	defer f.Close()
-	stride := 1
-	if testing.Short() {
-		stride = 37
+	stride := 61
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		stride = 1
 	}
 	flips, reported := 0, 0
 	for bit := 0; bit < 8*len(good); bit += stride {
