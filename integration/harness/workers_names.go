@@ -110,6 +110,18 @@ func (w WorkerCluster) CheckNameLimitAndForgetCommand() {
 	w.WaitForDepartedNames("reports-0")
 	w.waitUntilFunctionRemoved("reports-4")
 	connectedWorker.Stop()
-	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports-0", Async: func(dialin.Call) int { return 200 }})
+	config := dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports-0", Async: func(dialin.Call) int { return 200 }}
+	returnedWorker := w.StartWorker(config)
 	w.WaitForCallState(storedCallID, "Succeeded")
+
+	// A finished call neither prevents the removal, nor keeps the name from its own namespace.
+	returnedWorker.Stop()
+	w.WaitForDepartedNames("reports-0", "reports-live")
+	if out, err := RunEdgeClient(w.T, w.Cluster.URL(0), "", "workers", "forget", "reports-0"); err != nil {
+		w.T.Errorf("removing a name with a finished call: %s %v", out, err)
+	}
+	w.WaitForDepartedNames("reports-live")
+	w.waitUntilFunctionRemoved("reports-0")
+	w.StartWorker(config)
+	w.WaitForCallState(w.Enqueue(0, "reports-0/", nil), "Succeeded")
 }

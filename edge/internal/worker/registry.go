@@ -78,8 +78,8 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	case wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT:
 		return protocol.RefusalStreamConflict, ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
-		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers or stored calls. "+
-			"Choose another name.", r.OriginalName), ""
+		return fmt.Sprintf("Function '%s' belongs to another namespace, which has connected workers, or stored calls, "+
+			"results or idempotency keys. Choose another name.", r.OriginalName), ""
 	default:
 		return "", v.retryReason + "; try again"
 	}

@@ -39,8 +39,12 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 	}
 	names := []workerName{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
-		for entry := range fsm.StateOf[*workerfsm.State](m).Functions() {
+		state := fsm.StateOf[*workerfsm.State](m)
+		for entry := range state.Functions() {
 			name := entry.Record.GetName()
+			if state.IsReserved(name) {
+				continue
+			}
 			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
 				names = append(names, workerName{
 					name, workerfsm.QuotaOwner(entry.Record), entry.WorkerCount, workerfsm.HasStoredCalls(m, name),

@@ -133,6 +133,13 @@ func (r *Resolver) StoredName(name, workload string) string {
 	return home.toStoredName(parseWorkload(workload))
 }
 
+// NamespaceOf returns the namespace of the workload whose calls are stored under storedName, or "" if there is none.
+func (r *Resolver) NamespaceOf(m *fsm.Machine, storedName string) string {
+	r.LoadHomeNamespace(m)
+	home, _ := r.loadedHome()
+	return home.toWorkload(storedName).namespace
+}
+
 // Lookup returns the function table entry of the function that receives the calls stored under storedName.
 func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 	home, ok := r.loadedHome()

@@ -148,13 +148,48 @@ func (s *Server) deleteExpiredNames(ctx context.Context) {
 	}
 }
 
-// DeleteWorkerNames deletes departed names. A name that has gained a worker in the meantime stays.
+// DeleteWorkerNames deletes departed names, or reserves those that are in use. A name that has gained a worker in the
+// meantime stays.
 func (l leaderAPI) DeleteWorkerNames(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, wire.MaxWorkerChanges) {
-		_, err := l.proposeWorkerCommands(ctx, &wire.WorkerCommand{Forget: chunk})
+		var commands []*wire.WorkerCommand
+		l.config.Node.View(func(m *fsm.Machine) { commands = workerfsm.RemoveNamesCommands(m, chunk) })
+		_, err := l.proposeWorkerCommands(ctx, commands...)
+		for _, name := range chunk {
+			if e, ok := l.config.Names.Lookup(name); ok {
+				l.OnFunctionChanged(e) // a workload may have taken the name just before it was reserved
+			}
+		}
 		if err != nil {
 			return l.toRPCError(err)
 		}
 	}
 	return nil
+}
+
+// isClosedTo reports whether what is stored under a name must be kept from a worker, should the name belong to another
+// namespace or to a removed workload. Namespaces that trust each other may take over all but unprocessed calls.
+func (p *workerPlan) isClosedTo(m *fsm.Machine, f *wire.WorkerFunction) bool {
+	if !workerfsm.IsInUse(m, f.GetName()) {
+		return false
+	}
+	owner, isWorkerName := fsm.StateOf[*workerfsm.State](m).NamespaceOf(f.GetName())
+	if !isWorkerName {
+		owner = p.recordedNamespace(p.server.config.Names.NamespaceOf(m, f.GetName()))
+	}
+	return workerfsm.HasStoredCalls(m, f.GetName()) || (owner != f.GetNamespace() && !p.server.namespacesTrustEachOther())
+}
+
+// recordedNamespace returns a namespace as a worker's function records it: empty if SlimFaas runs in it.
+func (p *workerPlan) recordedNamespace(namespace string) string {
+	if p.homeNamespace == "" || namespace == p.homeNamespace {
+		return ""
+	}
+	return namespace
+}
+
+func (s *Server) namespacesTrustEachOther() bool {
+	return slices.ContainsFunc(s.config.Table.All(), func(e *table.Entry) bool {
+		return e.Record.GetTrustsOtherNamespaces()
+	})
 }

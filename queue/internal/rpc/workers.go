@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,11 +110,11 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	retryReason := p.reasonToRetryLater(m)
 	for i, j := range change.GetJoins() {
 		registered, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
-		// A worker's function records its namespace only if that differs from the one SlimFaas runs in.
-		if p.homeNamespace == "" || f.GetNamespace() == p.homeNamespace {
-			f.Namespace = ""
-		}
-		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.HasFunction(f.GetName())
+		f.Namespace = p.recordedNamespace(f.GetNamespace())
+		isNameTaken := p.server.isWorkloadName(f.GetName())
+		isWorkerName := state.HasFunction(f.GetName())
+		isNewName := !isWorkerName || state.IsReserved(f.GetName())
+		j.CallsWait = p.isClosedTo(m, f) // the state machine then keeps a worker's name in its namespace
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName())
@@ -128,11 +129,14 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 		case isNameTaken:
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD // refused: a workload has the name
 			continue
-		case isNewName && workerfsm.HasStoredCalls(m, f.GetName()):
+		case !isWorkerName && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
 			// Refused: the worker would receive the calls that a removed workload left under this name. Edges
 			// of older releases do not know this verdict, and show NotNow instead.
 			p.response.NotNow = "a workload's calls are stored under this name"
+			continue
+		case !isWorkerName && j.GetCallsWait():
+			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE
 			continue
 		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
 			// A departed name is a function name whose workers have all left. Such names are limited for each
@@ -147,7 +151,6 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			continue
 		}
 		j.Worker.Session = p.session
-		j.CallsWait = workerfsm.IsInUse(m, f.GetName()) // the state machine then keeps the name in its namespace
 		p.commands, p.joinIndexes = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joinIndexes, i)
 	}
 }
@@ -193,7 +196,8 @@ func (s *Server) proposeWorkerCommands(
 ) ([]fsm.Result, error) {
 	commands := make([]raftcmd.Command, len(workerCommands))
 	for i, c := range workerCommands {
-		c.KeepMs = s.config.WorkerFunctionRetention.Milliseconds() // how long a function outlives its last worker
+		// KeepMs is how long a function outlives its last worker.
+		c.KeepMs = cmp.Or(c.GetKeepMs(), s.config.WorkerFunctionRetention.Milliseconds())
 		body, err := proto.Marshal(c)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a worker change: %w", err)

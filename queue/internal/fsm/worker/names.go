@@ -3,6 +3,7 @@ package worker
 import (
 	"cmp"
 	"iter"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -19,7 +20,8 @@ import (
 // The code in this file only reads State, to tell the Raft leader which records to delete. The calls stored
 // under a name go to workers if and only if the name has a record. A record must therefore stay while calls
 // are stored under its name, and must go as soon as a deployed workload (such as a Kubernetes Deployment)
-// takes that name.
+// takes that name. While only results, keys or stream messages remain, a removed name is reserved: its record
+// shrinks to what keeps other namespaces out.
 
 const (
 	// quotaBytesPerName converts the limit on the number of unused names (maxNames in NamesToEvict) into a limit
@@ -29,6 +31,8 @@ const (
 	// evictionHeadroomBytes is the space that is freed when all function records together have reached
 	// maxTotalFunctionBytes.
 	evictionHeadroomBytes = 128 << 10
+	// reservedUntilUnixMs is the expiry of a reserved name, the earliest that a record can have.
+	reservedUntilUnixMs = 1
 )
 
 // FunctionInfo describes a function that is served by workers.
@@ -51,6 +55,19 @@ func (s *State) Functions() iter.Seq[FunctionInfo] {
 
 // HasFunction reports whether a name belongs to workers, connected or not.
 func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
+
+// IsReserved reports whether a name has been removed, but still belongs to its namespace.
+func (s *State) IsReserved(name string) bool {
+	return s.HasFunction(name) && s.functions[name].record.GetUntilUnixMs() == reservedUntilUnixMs
+}
+
+// NamespaceOf returns the namespace to which a name belongs. ok is false if it does not belong to workers.
+func (s *State) NamespaceOf(name string) (namespace string, ok bool) {
+	if !s.HasFunction(name) {
+		return "", false
+	}
+	return s.functions[name].record.GetNamespace(), true
+}
 
 // IsInUse reports whether anything is stored under a name, including stream messages that are not calls yet. Such
 // a name must not pass to another namespace.
@@ -88,6 +105,34 @@ func (s *State) DeleteNamesCommand(names map[string]bool) *wire.WorkerCommand {
 	return c
 }
 
+// RemoveNamesCommands returns the commands that delete unused names, or reserve those that are in use.
+//
+// To reserve a name, a worker without settings joins and leaves at once, which nodes of every release apply in the
+// same way. That join is refused if a real worker has registered in the meantime.
+func RemoveNamesCommands(m *fsm.Machine, names []string) (commands []*wire.WorkerCommand) {
+	s := fsm.StateOf[*State](m)
+	removal := &wire.WorkerCommand{KeepMs: math.MinInt64}
+	for _, name := range names {
+		if !s.HasFunction(name) || !IsInUse(m, name) {
+			removal.Forget = append(removal.Forget, name)
+			continue
+		}
+		placeholder := &wire.Worker{Id: "reserve/" + name, Function: name}
+		commands = append(commands, &wire.WorkerCommand{Join: &wire.WorkerJoin{
+			Worker: placeholder, Function: reservationOf(s.functions[name].record), CallsWait: true,
+		}})
+		removal.Leaves = append(removal.Leaves, placeholder.GetId())
+	}
+	return append(commands, removal)
+}
+
+func reservationOf(record *wire.WorkerFunction) *wire.WorkerFunction {
+	return &wire.WorkerFunction{
+		Name: record.GetName(), Namespace: record.GetNamespace(), Holder: record.GetHolder(),
+		UntilUnixMs: reservedUntilUnixMs,
+	}
+}
+
 // QuotaOwner returns whose quota a name counts against: the holder of an API key, all other external workers
 // together, or the namespace of an internal worker. "internal" stands for SlimFaas's own namespace.
 func QuotaOwner(record *wire.WorkerFunction) string {
@@ -111,14 +156,18 @@ func (u unusedNameUsage) exceedsQuota(maxNames int) bool {
 
 // NamesToEvict returns the unused names to delete, oldest first, so that no quota owner keeps more than maxNames
 // of them and there is space for new names. A maxNames of 0 means no limit. Names with stored calls are never
-// evicted, and overQuota lists the owners that remain above the limit for that reason.
+// evicted, and overQuota lists the owners that remain above the limit for that reason. Reserved names are small, and
+// have a limit of their own.
 func NamesToEvict(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuota map[string]bool) {
 	s := fsm.StateOf[*State](m)
 	var unusedRecords []*wire.WorkerFunction
 	usageByOwner := map[string]unusedNameUsage{}
-	for _, f := range s.functions {
-		if f.workerCount == 0 {
-			owner := QuotaOwner(f.record)
+	reservedBytesByOwner := map[string]int{}
+	for name, f := range s.functions {
+		owner := QuotaOwner(f.record)
+		if s.IsReserved(name) {
+			reservedBytesByOwner[owner] += proto.Size(f.record)
+		} else if f.workerCount == 0 {
 			usageByOwner[owner] = unusedNameUsage{
 				usageByOwner[owner].nameCount + 1, usageByOwner[owner].bytes + proto.Size(f.record),
 			}
@@ -142,9 +191,7 @@ func NamesToEvict(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuot
 	for _, evictFromAnyOwner := range []bool{false, true} {
 		unusedRecords = slices.DeleteFunc(unusedRecords, func(r *wire.WorkerFunction) bool {
 			owner, size := QuotaOwner(r), proto.Size(r)
-			// Otherwise one namespace could free the name of another, and then read the results under it.
-			yieldsToOthers := evictFromAnyOwner && bytesToFree > 0 && !m.StoresAnythingOf(r.GetName())
-			shouldEvict := usageByOwner[owner].exceedsQuota(maxNames) || yieldsToOthers
+			shouldEvict := usageByOwner[owner].exceedsQuota(maxNames) || (evictFromAnyOwner && bytesToFree > 0)
 			if !shouldEvict || HasStoredCalls(m, r.GetName()) {
 				return false
 			}
@@ -156,6 +203,11 @@ func NamesToEvict(m *fsm.Machine, maxNames int) (namesToEvict []string, overQuot
 	overQuota = map[string]bool{}
 	for owner, u := range usageByOwner {
 		if u.exceedsQuota(maxNames) {
+			overQuota[owner] = true
+		}
+	}
+	for owner, bytes := range reservedBytesByOwner {
+		if maxNames > 0 && bytes/quotaBytesPerName > maxNames {
 			overQuota[owner] = true
 		}
 	}

@@ -210,6 +210,13 @@ func TestNameStaysInItsNamespaceWhileAnythingIsStored(t *testing.T) {
 			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE {
 				t.Errorf("while it is stored: %v", got)
 			}
+			fx.applyAll(RemoveNamesCommands(fx.machine, []string{"f"}))
+			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE {
+				t.Errorf("after its removal: %v", got)
+			}
+			if list := fx.List(fx.nowMs, 0); len(list.GetFunctions())+len(list.GetWorkers()) > 0 {
+				t.Errorf("listed after its removal: %v", list)
+			}
 			if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
 				t.Errorf("expired: %v", names)
 			}
@@ -219,5 +226,39 @@ func TestNameStaysInItsNamespaceWhileAnythingIsStored(t *testing.T) {
 				t.Errorf("after it was dropped: %v", got)
 			}
 		})
+	}
+}
+
+func (fx *fixture) applyAll(commands []*wire.WorkerCommand) {
+	for _, c := range commands {
+		fx.apply(raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)})
+	}
+}
+
+func TestReservationSparesWorkerThatHasReturned(t *testing.T) {
+	fx := newFixture(t)
+	record := &wire.WorkerFunction{Name: "f", Fingerprint: []byte("settings")}
+	fx.joinAndLeave(record)
+	fx.storeDeadLetter(raftcmd.ID{1}, "f")
+	commands := RemoveNamesCommands(fx.machine, []string{"f"})
+	fx.applyWorkerCommand(joinCommand("back", record))
+	fx.applyAll(commands)
+	if !proto.Equal(fx.functions["f"].record, record) || len(fx.workers) != 1 {
+		t.Errorf("left: %v and %v", fx.functions["f"], fx.workers)
+	}
+}
+
+func TestReservedNamesAreLimitedOnlyBySize(t *testing.T) {
+	fx := newFixture(t)
+	for i := range 40 {
+		name := fmt.Sprintf("%060d", i)
+		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Specification: make([]byte, quotaBytesPerName)})
+		fx.storeDeadLetter(raftcmd.ID{1, byte(i)}, name)
+		fx.applyAll(RemoveNamesCommands(fx.machine, []string{name}))
+	}
+	for maxNames, want := range map[int]bool{0: false, 1: true, 3: false} {
+		if evicted, overQuota := NamesToEvict(fx.machine, maxNames); evicted != nil || overQuota["internal"] != want {
+			t.Errorf("limit %d: evicted %v, over quota %v", maxNames, evicted, overQuota)
+		}
 	}
 }

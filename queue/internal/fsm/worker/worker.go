@@ -259,7 +259,7 @@ func RemoveOrphansCommand(m *fsm.Machine) *wire.WorkerCommand {
 // it from other namespaces.
 func ExpiredNames(m *fsm.Machine, nowUnixMs int64) (names []string) {
 	for name, f := range fsm.StateOf[*State](m).functions {
-		if f.isExpired(nowUnixMs) && !m.StoresAnythingOf(name) {
+		if f.isExpired(nowUnixMs) && !IsInUse(m, name) {
 			names = append(names, name)
 		}
 	}
