@@ -15,13 +15,16 @@ func hasPrivateRule(spec *function.Specification, path string) bool {
 
 // RelayBypassesRule reports whether a call that a replica relays meets a private path or a required key. Such a rule
 // stops only browsers there, because the requests of other clients cannot be told from the replica's own.
-// hasProxyMarks says whether the request looks as if a proxy sent it.
-func (p *Principal) RelayBypassesRule(r Resource, hasProxyMarks bool) bool {
+// It must follow MarkIfRelaying.
+func (p *Principal) RelayBypassesRule(r Resource) bool {
 	asBrowser := Principal{Caller: p.Caller, KeyHolder: p.KeyHolder}
 	asBrowser.fromWebPage = true
 	asBrowser.isInternal = p.isOperator // on a port, only by an operator key
-	return (p.fromWebPage || hasProxyMarks) && p.relaysTo(r.Function) && Decide(&asBrowser, Call, r) != Allow
+	return p.mayBeProxy && p.relaysTo(r.Function) && Decide(&asBrowser, Call, r) != Allow
 }
 
-// MarkAsProxy makes ViaProxy true for a replica that relays the requests of several users. It grants nothing.
-func (p *Principal) MarkAsProxy() { p.mayBeProxy = true }
+// MarkIfRelaying makes ViaProxy true for a replica whose request looks like that of a proxy or a browser, and so may be
+// one of several users'. It grants nothing.
+func (p *Principal) MarkIfRelaying(hasProxyMarks bool) {
+	p.mayBeProxy = p.mayBeProxy || p.fromWebPage || hasProxyMarks
+}

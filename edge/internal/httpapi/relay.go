@@ -28,16 +28,17 @@ func (a *API) describePort(request *access.Request, portConn *PortConn) (isFromR
 // noteRelay sets info.IsFromRelay for a call on a port of f, and records a bypassed rule for `slimfaas doctor`.
 func noteRelay(r *http.Request, info *RequestInfo, f *replica.Function) {
 	info.IsFromRelay = info.Caller.MayFor(access.Relay, f)
-	if info.IsFromRelay && r.Header["X-Forwarded-For"] != nil {
-		info.Caller.MarkAsProxy() // so that its users share no NTLM login
+	if !info.IsFromRelay {
+		return
 	}
+	info.Caller.MarkIfRelaying(hasProxyMarks(r)) // so that its users share no NTLM login
 	spec := f.Spec()
 	hasRules := spec.RequireKey || spec.HasUnclearRules || len(spec.PathsStartWithVisibility) > 0
-	if !info.IsFromRelay || !hasRules {
+	if !hasRules {
 		return
 	}
 	resource := access.Resource{Function: f, Path: info.Subpath, IsPreflight: info.IsPreflight}
-	if info.Caller.RelayBypassesRule(resource, hasProxyMarks(r)) {
+	if info.Caller.RelayBypassesRule(resource) {
 		f.RecordRuleBypass()
 	}
 }

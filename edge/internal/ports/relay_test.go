@@ -154,3 +154,25 @@ func TestServiceNameIsTrustedOnItsOwnPort(t *testing.T) {
 	f.expectResponse(f.client(external), api.Port, "api.shop", "/", http.StatusNotFound, "")
 	f.expectResponse(client, portOf(f.Addr), "api.shop", "/function/backend/", http.StatusNotFound, "")
 }
+
+func TestUsersOfRelayShareNoLogin(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.RemoteAddr)
+	}))
+	t.Cleanup(server.Close)
+	f := start(t, edgetest.Config{FastPath: true})
+	f.applyFrontend()
+	grant := &wire.PortGrant{Port: freePort(t)}
+	f.open(record("backend", portOf(server.Listener.Addr().String()), grant))
+	for field, wantKept := range map[string]bool{
+		"User-Agent: frontend": true, "User-Agent: Mozilla/5.0": false, "Via: 1.1 frontend": false,
+		"X-Forwarded-For: 192.0.2.7": false, "X-Real-Ip: 192.0.2.7": false, "Forwarded: for=192.0.2.7": false,
+	} {
+		client := f.client(frontend)
+		_, loggedIn := f.get(client, grant.Port, "/", field, "Authorization: Negotiate dXNlcg==")
+		if _, next := f.get(client, grant.Port, "/", field); (next == loggedIn) != wantKept {
+			t.Errorf("%s: logged in on %s, and the next request came on %s", field, loggedIn, next)
+		}
+	}
+}
