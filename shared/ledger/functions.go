@@ -18,6 +18,7 @@ const maxReplicas = 1024
 type Functions struct {
 	eventLog
 	workloads  map[string]wire.LocalWorkload
+	deleted    map[string]wire.LocalWorkload // removed functions whose replicas are still stopping
 	components map[string]wire.LocalComponent
 }
 
@@ -27,6 +28,7 @@ func NewFunctions(log *slog.Logger, lastRevision uint64) *Functions {
 	return &Functions{
 		eventLog:   newEventLog(log, lastRevision),
 		workloads:  map[string]wire.LocalWorkload{},
+		deleted:    map[string]wire.LocalWorkload{},
 		components: map[string]wire.LocalComponent{},
 	}
 }
@@ -45,17 +47,33 @@ func (f *Functions) Publish(state wire.LocalWorkload) bool {
 		return false
 	}
 	f.workloads[state.Name] = state
+	delete(f.deleted, state.Name)
 	f.broadcast(workloadEvent(state))
 	return true
 }
 
 // Delete removes a function and notifies watchers. It does nothing if the function is unknown.
-func (f *Functions) Delete(name string) {
+func (f *Functions) Delete(name string) { f.PublishDeleted(wire.LocalWorkload{Name: name}) }
+
+// PublishDeleted is Delete for a function whose replicas may still be stopping. They stay internal callers until a
+// later call omits them. If the function has been published, it keeps the annotations that it had then.
+func (f *Functions) PublishDeleted(state wire.LocalWorkload) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, exists := f.workloads[name]; exists {
-		delete(f.workloads, name)
-		f.broadcast(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: name})
+	oldState, isKnown := f.workloads[state.Name]
+	if !isKnown {
+		oldState, isKnown = f.deleted[state.Name]
+	}
+	if isKnown {
+		state.Annotations = oldState.Annotations
+	}
+	delete(f.workloads, state.Name)
+	if len(state.Replicas) > 0 {
+		f.deleted[state.Name] = state
+		f.broadcast(deletedEvent(state))
+	} else if isKnown {
+		delete(f.deleted, state.Name)
+		f.broadcast(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: state.Name})
 	}
 }
 
@@ -152,6 +170,9 @@ func (f *Functions) Watch() *localapi.Watcher {
 	for _, state := range sortedByKey(f.workloads) {
 		initialEvents = append(initialEvents, workloadEvent(state))
 	}
+	for _, state := range sortedByKey(f.deleted) {
+		initialEvents = append(initialEvents, deletedEvent(state))
+	}
 	for _, state := range sortedByKey(f.components) {
 		initialEvents = append(initialEvents, componentEvent(state))
 	}
@@ -160,6 +181,10 @@ func (f *Functions) Watch() *localapi.Watcher {
 
 func workloadEvent(state wire.LocalWorkload) wire.LocalEvent {
 	return wire.LocalEvent{Type: wire.LocalEventWorkload, Name: state.Name, Workload: &state}
+}
+
+func deletedEvent(state wire.LocalWorkload) wire.LocalEvent {
+	return wire.LocalEvent{Type: wire.LocalEventDeleted, Name: state.Name, Workload: &state}
 }
 
 func componentEvent(state wire.LocalComponent) wire.LocalEvent {

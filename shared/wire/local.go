@@ -27,7 +27,7 @@ const (
 // Types of LocalEvent.
 const (
 	LocalEventWorkload  = "workload" // Workload holds the complete new state
-	LocalEventDeleted   = "deleted"  // the workload in Name was removed
+	LocalEventDeleted   = "deleted"  // the workload in Name was removed; Workload may hold its stopping replicas
 	LocalEventComponent = "part"     // Component holds the new state of one of SlimFaas's own processes
 	LocalEventSynced    = "synced"   // the initial state has been sent
 	LocalEventPing      = "ping"     // sent after 2 s without an event; after 6 s of silence the watch is dead

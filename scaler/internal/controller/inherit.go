@@ -14,8 +14,8 @@ import (
 const inheritTimeout = time.Second
 
 // inheritFromTable restores these things from the previous leader's function table: which function owns each
-// host name and edge port, the functions served by workers, the restarts and pauses in progress, and whether an
-// operator's request to keep every function awake was in force.
+// host name and edge port, the functions served by workers, the replicas' addresses, the restarts and pauses in
+// progress, and whether an operator's request to keep every function awake was in force.
 //
 // A host name or port that two functions declare stays with its current owner. Without the inherited owners, a
 // new leader would give it to the older function. If the table cannot be read, they are assigned from what this
@@ -25,7 +25,7 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	defer cancel()
 	functionByHost, functionByPort := map[string]string{}, map[int]string{}
 	t.inheritedStops = map[string]*wire.FunctionRecord{}
-	var workerRecords []*wire.FunctionRecord
+	var workerRecords, recordsWithReplicas []*wire.FunctionRecord
 	for page, err := range t.ReadTable(ctx, nil) {
 		if err != nil {
 			t.Log.Warn("cannot read host name owners; a contested name or port may go to the older function", "err", err)
@@ -40,6 +40,8 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 			}
 			if record.GetKind() == wire.KindWorker {
 				workerRecords = append(workerRecords, record)
+			} else if len(record.GetReplicas()) > 0 {
+				recordsWithReplicas = append(recordsWithReplicas, record)
 			}
 			for _, grant := range record.GetPorts() {
 				functionByPort[int(grant.GetPort())] = record.GetName()
@@ -54,6 +56,7 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 			}
 		}
 	}
+	t.Workloads.InheritReplicas(recordsWithReplicas)
 	if len(workerRecords) > 0 {
 		t.Workloads.InheritWorkers(workerRecords)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,7 +69,7 @@ func (d *Driver) publishWorkload(w *workload) {
 		return
 	}
 	if w.planner.IsOrphaned() {
-		d.publishedState.Delete(w.name)
+		d.publishedState.PublishDeleted(w.orphansToWire())
 		return
 	}
 	previousState, state := d.publishedState.Workload(w.name), w.toWire()
@@ -127,6 +128,20 @@ func (w *workload) toWire() wire.LocalWorkload {
 	}
 	for _, r := range w.planner.Replicas() {
 		state.Replicas = append(state.Replicas, w.replicaToWire(r))
+	}
+	return state
+}
+
+// orphansToWire returns the clones that are still running after the user's containers have been removed.
+func (w *workload) orphansToWire() wire.LocalWorkload {
+	state := wire.LocalWorkload{Name: w.name, Annotations: map[string]string{}}
+	for _, r := range w.planner.Replicas() {
+		if clone := w.containers[r.ID]; clone != nil && len(clone.addresses) > 0 {
+			r.Phase = plan.Stopping
+			state.Replicas = append(state.Replicas, w.replicaToWire(r))
+			state.Namespace = clone.namespace
+			maps.Copy(state.Annotations, clone.annotations())
+		}
 	}
 	return state
 }

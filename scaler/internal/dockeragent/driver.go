@@ -344,15 +344,20 @@ func isBetterPrimary(a, b *containerInfo) bool {
 
 // annotations returns the SlimFaas/ labels of the primary container, which serve as the function's annotations.
 func (w *workload) annotations() map[string]string {
-	annotations := map[string]string{}
 	if primary := w.primaryContainer(); primary != nil {
-		for name, value := range primary.labels {
-			if function.IsSlimFaasKey(name) {
-				annotations[name] = value
-			}
-		}
-		annotations[function.AnnotationFunction] = "true"
+		return primary.annotations()
 	}
+	return map[string]string{}
+}
+
+func (info *containerInfo) annotations() map[string]string {
+	annotations := map[string]string{}
+	for name, value := range info.labels {
+		if function.IsSlimFaasKey(name) {
+			annotations[name] = value
+		}
+	}
+	annotations[function.AnnotationFunction] = "true"
 	return annotations
 }
 

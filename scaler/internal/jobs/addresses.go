@@ -30,10 +30,12 @@ func (t *leaderTerm) addressesByJob(
 		run := observedRuns[name]
 		job, isConfigured := jobs[run.Job]
 		published, wasPublished := t.publishedAddresses[run.Job]
+		namespace := cmp.Or(job.Namespace, published.namespace)
+		if run.Namespace != "" && run.Namespace != namespace {
+			continue // a label names the job, and must not grant the permissions of another namespace
+		}
 		if replica := runAsReplica(&run); replica != nil && (isConfigured || wasPublished) {
-			byJob[run.Job] = runAddresses{
-				namespace: cmp.Or(job.Namespace, published.namespace), runs: append(byJob[run.Job].runs, replica),
-			}
+			byJob[run.Job] = runAddresses{namespace: namespace, runs: append(byJob[run.Job].runs, replica)}
 		}
 	}
 	return byJob
@@ -47,7 +49,7 @@ func runAsReplica(run *orchestrator.Run) *wire.Replica {
 		replica.State = wire.ReplicaState_REPLICA_STATE_READY
 	case isActive && run.AddressPending:
 		replica.State = wire.ReplicaState_REPLICA_STATE_STARTING
-	case !run.Identity.IsEmpty(): // a Job can fail before its pods have stopped
+	case !run.Identity.IsEmpty(): // a Job can fail or be deleted before its pods have stopped
 		replica.State = wire.ReplicaState_REPLICA_STATE_GONE
 	default:
 		return nil

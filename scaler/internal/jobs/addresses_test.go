@@ -65,6 +65,7 @@ func TestRunKeepsItsAddressUntilItExits(t *testing.T) {
 	got := term.addressesByJob(nil, map[string]orchestrator.Run{
 		"stopping": {Job: "removed", Phase: orchestrator.RunFailed, Identity: identity},
 		"exited":   {Job: "removed", Phase: orchestrator.RunFailed, Identity: &orchestrator.Identity{}},
+		"foreign":  {Job: "removed", Namespace: "other", IsDeleted: true, Identity: identity},
 		"unknown":  {Job: "unknown", Phase: orchestrator.RunRunning, Identity: identity},
 	})
 	if len(got) != 1 || got["removed"].namespace != "shop" || len(got["removed"].runs) != 1 {

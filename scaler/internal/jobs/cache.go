@@ -96,3 +96,5 @@ func (c *orchestratorCache) snapshot() (
 	defer c.mu.Unlock()
 	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.isSynced
 }
+
+func isDeletedRun(_ string, run orchestrator.Run) bool { return run.IsDeleted }

@@ -160,6 +160,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if err := t.publishAddresses(ctx, jobs, observedRuns); err != nil {
 		return 0, err
 	}
+	maps.DeleteFunc(observedRuns, isDeletedRun)
 	if t.sentJobsVersion != jobsVersion || jobsVersion == 0 {
 		if err := t.sendConfigurations(ctx, epoch, jobs); err != nil {
 			return 0, err

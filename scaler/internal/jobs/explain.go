@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
@@ -42,6 +43,7 @@ type reconcileResult struct {
 // or has runs.
 func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	jobs, observedRuns, _, _ := c.cache.snapshot()
+	maps.DeleteFunc(observedRuns, isDeletedRun)
 	lastPass := c.lastPass.Load()
 	configured, found := jobs[name]
 	e = Explanation{

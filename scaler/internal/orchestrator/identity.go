@@ -22,6 +22,9 @@ func (id *Identity) IsEmpty() bool { return id == nil || (len(id.Addresses) == 0
 // DeletedWorkloadSink is a Sink that also follows the replicas that outlive their workload.
 type DeletedWorkloadSink interface {
 	// DeletedWorkloadChanged delivers the remaining replicas of a deleted workload. The first call precedes
-	// WorkloadDeleted, and the last one has no replicas. Reset forgets all such workloads.
+	// WorkloadDeleted, and the last one has no replicas.
 	DeletedWorkloadChanged(Workload)
+	// ResetDeletedWorkloads replaces all such workloads, and precedes each Reset. Annotations are nil if the driver
+	// never saw the workload, which therefore may not have been a function.
+	ResetDeletedWorkloads([]Workload)
 }

@@ -104,4 +104,7 @@ type Run struct {
 	StartedAt, EndedAt time.Time
 	Output             string    // tail of its output, set once it has ended
 	Identity           *Identity // nil if the run can be recognized only by Host
+	Namespace          string    // empty if the orchestrator has only one
+	// IsDeleted means that only stopping processes remain of the run. It has an Identity, but no state.
+	IsDeleted bool
 }

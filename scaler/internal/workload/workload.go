@@ -116,9 +116,10 @@ type Set struct {
 
 	mu                  sync.Mutex
 	byKey               map[string]*Function
-	deleted             map[string]*Function // see Snapshot.Deleted
-	workerFunctions     map[string]*Function // functions with connected workers, by name; nil until first reported
-	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
+	deleted             map[string]*Function              // see Snapshot.Deleted
+	formerReplicas      map[replicaAddress]function.Trust // identifies deleted workloads without annotations
+	workerFunctions     map[string]*Function              // functions with connected workers, by name; nil until first reported
+	visibleDisconnected map[string]*Function              // the disconnected functions that are in the Snapshot
 	disconnected        disconnectedFunctions
 	componentAlive      map[string]bool
 	synced              bool
@@ -180,7 +181,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	snapshot := &Snapshot{
 		Functions: make(map[string]*Function, len(s.byKey)), ComponentAlive: maps.Clone(s.componentAlive), Synced: s.synced,
 		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration,
-		pauses: s.pauses, Deleted: maps.Clone(s.deleted),
+		pauses: s.pauses, Deleted: s.deletedFunctions(),
 	}
 	for _, fn := range s.byKey {
 		other := snapshot.Functions[fn.Name]
@@ -223,7 +224,6 @@ func takesPrecedence(a, b *Function) bool {
 func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator.Component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.deleted)
 	old := s.byKey
 	s.byKey = make(map[string]*Function, len(workloads))
 	for i := range workloads {

@@ -138,23 +138,27 @@ type workloadEventHandler struct {
 	snapshotDelivered  bool
 	snapshotWorkloads  map[string]orchestrator.Workload
 	snapshotComponents map[string]orchestrator.Component
+	deleted            map[string]orchestrator.Workload // those whose replicas are still stopping
 }
 
 func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int) {
 	switch {
 	case w.snapshotDelivered:
-		forwardEvent(w.sink, event)
+		w.forwardEvent(event)
 		return 0
 	case w.snapshotWorkloads == nil:
 		w.snapshotWorkloads, w.snapshotComponents = map[string]orchestrator.Workload{}, map[string]orchestrator.Component{}
+		w.deleted = map[string]orchestrator.Workload{}
 	}
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
 			w.snapshotWorkloads[event.Workload.Name] = workloadFromWire(event.Workload)
+			w.setStoppingReplicas(event.Workload.Name, nil)
 		}
 	case wire.LocalEventDeleted:
 		delete(w.snapshotWorkloads, event.Name)
+		w.setStoppingReplicas(event.Name, event.Workload)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
 			w.snapshotComponents[event.Component.Name] = orchestrator.Component{
@@ -163,23 +167,48 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 		}
 	case wire.LocalEventSynced:
 		w.snapshotDelivered = true
+		if sink, ok := w.sink.(orchestrator.DeletedWorkloadSink); ok {
+			sink.ResetDeletedWorkloads(mapValues(w.deleted))
+		}
 		w.sink.Reset(mapValues(w.snapshotWorkloads), mapValues(w.snapshotComponents))
 		w.snapshotWorkloads, w.snapshotComponents = nil, nil
+		return 0
 	}
-	return len(w.snapshotWorkloads) + len(w.snapshotComponents)
+	return len(w.deleted) + len(w.snapshotWorkloads) + len(w.snapshotComponents)
 }
 
-func forwardEvent(sink orchestrator.Sink, event wire.LocalEvent) {
+// setStoppingReplicas records what remains of a deleted workload. remaining is nil if nothing does.
+func (w *workloadEventHandler) setStoppingReplicas(name string, remaining *wire.LocalWorkload) {
+	workload, wasDeleted := w.deleted[name]
+	switch {
+	case remaining != nil:
+		workload = workloadFromWire(remaining)
+		workload.Key = workload.Kind + "/" + name // its record must not have the name of a job's
+		w.deleted[name] = workload
+	case wasDeleted:
+		workload.Replicas = nil
+		delete(w.deleted, name)
+	default:
+		return
+	}
+	if sink, ok := w.sink.(orchestrator.DeletedWorkloadSink); ok && w.snapshotDelivered {
+		sink.DeletedWorkloadChanged(workload)
+	}
+}
+
+func (w *workloadEventHandler) forwardEvent(event wire.LocalEvent) {
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
-			sink.WorkloadChanged(workloadFromWire(event.Workload))
+			w.sink.WorkloadChanged(workloadFromWire(event.Workload))
+			w.setStoppingReplicas(event.Workload.Name, nil)
 		}
 	case wire.LocalEventDeleted:
-		sink.WorkloadDeleted(event.Name)
+		w.setStoppingReplicas(event.Name, event.Workload)
+		w.sink.WorkloadDeleted(event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			sink.ComponentChanged(orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive})
+			w.sink.ComponentChanged(orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive})
 		}
 	}
 }

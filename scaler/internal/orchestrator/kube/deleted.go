@@ -17,7 +17,7 @@ const garbageCollectionTimeout = 10 * time.Second
 
 // deletedFunction is a function whose workload has been deleted before its pods.
 type deletedFunction struct {
-	annotations map[string]string
+	annotations map[string]string // nil if it was deleted before the watch began
 	orphanedAt  time.Time
 }
 
@@ -26,6 +26,21 @@ func (cluster *clusterCache) rememberIfPodsRemain(now time.Time, r workloadRef) 
 	if o := cluster.workloads[r]; o != nil && function.IsFunction(o.annotations) && len(cluster.podsByOwner[r]) > 0 {
 		cluster.deletedFunctions[r] = deletedFunction{o.annotations, now.Add(garbageCollectionTimeout)}
 	}
+}
+
+// findDeletedWorkloads remembers and returns the workloads of which a complete listing shows only the pods.
+func (cluster *clusterCache) findDeletedWorkloads(now time.Time) (workloads []orchestrator.Workload) {
+	for r := range cluster.podsByOwner {
+		if cluster.workloads[r] != nil {
+			continue
+		}
+		if _, isKnown := cluster.deletedFunctions[r]; !isKnown {
+			cluster.deletedFunctions[r] = deletedFunction{orphanedAt: now.Add(garbageCollectionTimeout)}
+		}
+		w, _ := cluster.updateDeletedWorkload(r)
+		workloads = append(workloads, w)
+	}
+	return workloads
 }
 
 // updateDeletedWorkload returns a deleted function with its remaining replicas. Once none is left or the workload
@@ -44,16 +59,25 @@ func (cluster *clusterCache) updateDeletedWorkload(r workloadRef) (w orchestrato
 		return w, true
 	}
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
-		addresses := cluster.claims.identityOf(pods[name].pod).Addresses
-		if !wasDeletedBefore(pods[name].pod, deleted.orphanedAt) {
-			for i := range addresses {
-				addresses[i].ExpiresAt = deleted.orphanedAt
-			}
-		}
-		identity := &orchestrator.Identity{Addresses: addresses}
+		identity := cluster.claims.identityWithoutOwner(deleted.orphanedAt, pods[name].pod)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{Name: name, Identity: identity})
 	}
 	return w, true
+}
+
+// identityWithoutOwner is identityOf for pods whose owner has been deleted. The addresses of those that are not
+// stopping by orphanedAt expire then.
+func (c *addressClaims) identityWithoutOwner(orphanedAt time.Time, pods ...*corev1.Pod) *orchestrator.Identity {
+	identity := &orchestrator.Identity{}
+	for _, pod := range pods {
+		for _, address := range c.identityOf(pod).Addresses {
+			if !wasDeletedBefore(pod, orphanedAt) {
+				address.ExpiresAt = orphanedAt
+			}
+			identity.Addresses = append(identity.Addresses, address)
+		}
+	}
+	return identity
 }
 
 // wasDeletedBefore reports whether a pod's grace period began before t.
@@ -70,4 +94,47 @@ func (s *watchSession) publishDeletedWorkload(r workloadRef) {
 	if sink, ok := s.sink.(orchestrator.DeletedWorkloadSink); ok && isDeleted {
 		sink.DeletedWorkloadChanged(w)
 	}
+}
+
+// deletedRun is a run whose Job has been deleted before its pods.
+type deletedRun struct {
+	job, namespace string
+	orphanedAt     time.Time
+}
+
+// findDeletedRuns remembers and returns the runs of which a complete listing shows only the pods. The caller holds
+// runMu.
+func (s *jobWatchSession) findDeletedRuns(now time.Time) (runs []orchestrator.Run) {
+	for name, pods := range s.pods {
+		if s.kubeJobs[name] != nil {
+			continue
+		}
+		for _, pod := range pods {
+			s.deletedRuns[name] = deletedRun{pod.Labels[labelJobName], pod.Namespace, now.Add(garbageCollectionTimeout)}
+		}
+		if run, ok := s.updateDeletedRun(name); ok {
+			runs = append(runs, run)
+		}
+	}
+	return runs
+}
+
+// updateDeletedRun returns what remains of a run without a Job, and forgets the run once its pods have no address.
+// The caller holds runMu.
+func (s *jobWatchSession) updateDeletedRun(name string) (run orchestrator.Run, ok bool) {
+	deleted, ok := s.deletedRuns[name]
+	identity := s.claims.Load().identityWithoutOwner(deleted.orphanedAt, s.podsOfRun(deleted.namespace, name)...)
+	if !ok || identity.IsEmpty() {
+		delete(s.deletedRuns, name)
+		return run, false
+	}
+	return orchestrator.Run{
+		Name: name, Job: deleted.job, Namespace: deleted.namespace, Identity: identity, IsDeleted: true,
+	}, true
+}
+
+// hasRun reports whether a run has a Job, or pods that have outlived it. The caller holds runMu.
+func (s *jobWatchSession) hasRun(name string) bool {
+	_, isDeleted := s.deletedRuns[name]
+	return isDeleted || s.kubeJobs[name] != nil
 }

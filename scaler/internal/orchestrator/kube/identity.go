@@ -155,19 +155,20 @@ func (d *Driver) republishRuns(names ...string) {
 	if d.activeJobWatch == nil {
 		return
 	}
-	for name := range d.activeJobWatch.kubeJobs {
-		if len(names) == 0 || slices.Contains(names, name) {
+	for name := range d.activeJobWatch.pods {
+		if d.activeJobWatch.hasRun(name) && (len(names) == 0 || slices.Contains(names, name)) {
 			d.activeJobWatch.publishRun(name)
 		}
 	}
 }
 
-// runIdentity returns the identity of a run. A stopping pod and its replacement may run at the same time. The caller
-// holds runMu.
-func (s *jobWatchSession) runIdentity(name string) *orchestrator.Identity {
-	var pods []*corev1.Pod
+// podsOfRun returns a run's pods, sorted by name. A stopping pod and its replacement may run at the same time. The
+// caller holds runMu.
+func (s *jobWatchSession) podsOfRun(namespace, name string) (pods []*corev1.Pod) {
 	for _, podName := range slices.Sorted(maps.Keys(s.pods[name])) {
-		pods = append(pods, s.pods[name][podName])
+		if pod := s.pods[name][podName]; pod.Namespace == namespace {
+			pods = append(pods, pod)
+		}
 	}
-	return s.claims.Load().identityOf(pods...)
+	return pods
 }

@@ -54,6 +54,7 @@ type jobWatchSession struct {
 	cronJobs          map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
 	kubeJobs          map[string]*batchv1.Job           // by run name, which is unique across namespaces
 	pods              map[string]map[string]*corev1.Pod // by run name, then pod name
+	deletedRuns       map[string]deletedRun             // by run name
 	outputs           map[string]*attemptOutput         // by run name
 	podlessReasons    map[string]string                 // why a run has no pod, by run name
 	jobWaiters        map[string]chan struct{}          // closed when the watch delivers the named Job
@@ -185,7 +186,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	defer abort(nil)
 	s := &jobWatchSession{
 		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, kubeJobs: map[string]*batchv1.Job{},
-		pods:    map[string]map[string]*corev1.Pod{},
+		pods: map[string]map[string]*corev1.Pod{}, deletedRuns: map[string]deletedRun{},
 		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
 	}
 	var wg sync.WaitGroup
@@ -279,7 +280,7 @@ func (s *jobWatchSession) publishSnapshot() {
 			jobs = append(jobs, definition.Job)
 		}
 	}
-	runs := make([]orchestrator.Run, 0, len(s.kubeJobs))
+	runs := s.findDeletedRuns(time.Now())
 	for name := range s.kubeJobs {
 		runs = append(runs, s.runState(name))
 	}
@@ -359,7 +360,8 @@ func (d *Driver) defaultJobNamespace() string {
 func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
-	run.Identity = s.runIdentity(name)
+	run.Namespace = j.Namespace
+	run.Identity = s.claims.Load().identityOf(s.podsOfRun(j.Namespace, name)...)
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
 	}
@@ -389,11 +391,13 @@ func (s *jobWatchSession) publishRun(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
-	if s.kubeJobs[name] == nil {
+	if s.kubeJobs[name] != nil {
+		s.sink.RunChanged(s.runState(name))
+	} else if run, ok := s.updateDeletedRun(name); ok {
+		s.sink.RunChanged(run)
+	} else {
 		s.sink.RunDeleted(name)
-		return
 	}
-	s.sink.RunChanged(s.runState(name))
 }
 
 // publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
@@ -447,6 +451,7 @@ func (s *jobWatchSession) putKubeJob(j *batchv1.Job) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	s.kubeJobs[j.Name] = j
+	delete(s.deletedRuns, j.Name)
 	if waiter := s.jobWaiters[j.Name]; waiter != nil {
 		close(waiter)
 		delete(s.jobWaiters, j.Name)
@@ -457,6 +462,9 @@ func (s *jobWatchSession) putKubeJob(j *batchv1.Job) {
 func (s *jobWatchSession) removeKubeJob(_, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
+	if j := s.kubeJobs[name]; j != nil && s.snapshotDelivered {
+		s.deletedRuns[name] = deletedRun{j.Labels[labelJobName], j.Namespace, time.Now().Add(garbageCollectionTimeout)}
+	}
 	delete(s.kubeJobs, name)
 	delete(s.outputs, name)
 	delete(s.podlessReasons, name)
@@ -489,7 +497,7 @@ func (s *jobWatchSession) putPod(pod *corev1.Pod, deleted bool) {
 		s.pods[runName][pod.Name] = pod
 		delete(s.podlessReasons, runName)
 	}
-	if s.kubeJobs[runName] != nil {
+	if s.hasRun(runName) {
 		s.publishRun(runName)
 	}
 }

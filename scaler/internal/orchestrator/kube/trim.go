@@ -117,6 +117,8 @@ func trimPod(object any) (any, error) {
 		p.Labels = map[string]string{podTemplateHashLabel: hash}
 	} else if hash := p.Labels[rolloutHashLabel]; hash != "" {
 		p.Labels = map[string]string{rolloutHashLabel: hash}
+	} else if job := p.Labels[labelJobName]; job != "" {
+		p.Labels = map[string]string{labelJobName: job}
 	} else {
 		p.Labels = nil
 	}

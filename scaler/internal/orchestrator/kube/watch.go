@@ -171,6 +171,9 @@ func (s *watchSession) publishSnapshot() {
 		}
 	}
 	s.Driver.activeWatch, s.snapshotDelivered = s, true
+	if sink, ok := s.sink.(orchestrator.DeletedWorkloadSink); ok {
+		sink.ResetDeletedWorkloads(s.cluster.findDeletedWorkloads(time.Now()))
+	}
 	s.sink.Reset(workloads, components)
 	s.routingChanged.Send()
 }
