@@ -2,8 +2,11 @@ package dockeragent
 
 import (
 	"context"
+	"log/slog"
 	"net/netip"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
@@ -12,6 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+	scalerworkload "github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 func TestAddressesOnSharedNetworksArePublishedUntilExit(t *testing.T) {
@@ -60,4 +66,43 @@ func TestAddressesFollowNetworkChanges(t *testing.T) {
 	must[client.NetworkDisconnectResult](t)(
 		docker.NetworkDisconnect(t.Context(), env.namespace, client.NetworkDisconnectOptions{Container: id}))
 	recorder.WaitForWorkload(t, "web", "to lose an address", hasAddresses(1))
+}
+
+func TestOrphanedCloneKeepsItsAddressUntilExit(t *testing.T) {
+	env := newEngineEnv(t)
+	labels := map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/DefaultTrust": "Untrusted"}
+	id := env.createFunction("web", labels, func(config *container.Config, _ *container.HostConfig) {
+		config.StopSignal = "SIGWINCH" // which it ignores
+		config.StopTimeout = new(600)
+	})
+	env.startAgent()
+	scaler, relay := env.connectScaler()
+	workloads := scalerworkload.New(time.Now, slog.New(slog.DiscardHandler))
+	var watch sync.WaitGroup
+	watch.Go(func() { _ = scaler.Watch(t.Context(), workloads) })
+	t.Cleanup(watch.Wait)
+	mustWake(t, scaler, "web")
+	testkit.Eventually(t, time.Minute, "two replicas are ready", func() bool {
+		web := workloads.Snapshot().Functions["web"]
+		return web != nil && web.ReadyReplicas() == 2
+	})
+	remove := func(id string) {
+		must[client.ContainerRemoveResult](t)(
+			env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{Force: true}))
+	}
+	onlyCloneRemains := func() bool {
+		snapshot := workloads.Snapshot()
+		web := snapshot.Deleted["Deployment/web"]
+		return len(snapshot.Functions) == 0 && web != nil && web.Spec.DefaultTrust == function.Untrusted &&
+			web.Namespace == env.namespace && len(web.Replicas) == 1 && !web.Replicas[0].Identity.IsEmpty()
+	}
+	remove(id)
+	testkit.Eventually(t, time.Minute, "only the clone remains", onlyCloneRemains)
+	generation := workloads.Snapshot().WatchGeneration
+	relay.Cut(0)
+	testkit.Eventually(t, time.Minute, "a new watch has the clone", func() bool {
+		return workloads.Snapshot().WatchGeneration > generation && onlyCloneRemains()
+	})
+	remove(env.cloneIDs()[0])
+	testkit.Eventually(t, time.Minute, "the clone is gone", func() bool { return len(workloads.Snapshot().Deleted) == 0 })
 }
