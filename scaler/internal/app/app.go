@@ -183,7 +183,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
 		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.waker.WakeNow,
-		PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
+		PublishAddresses: a.controller.PublishJobAddresses, PublishedJobs: a.controller.Publisher.JobNamespaces,
+		Log:                      options.Log,
 		SetDependencies:          a.controller.SetJobDependencies,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
 		ResolveDependencies: func(namespace string, dependsOn []string) []string {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -14,7 +15,7 @@ import (
 const inheritTimeout = time.Second
 
 // inheritFromTable restores these things from the previous leader's function table: which function owns each
-// host name and edge port, the functions served by workers, the replicas' addresses, the restarts and pauses in
+// host name and edge port, the functions served by workers, the callers' addresses, the restarts and pauses in
 // progress, and whether an operator's request to keep every function awake was in force.
 //
 // A host name or port that two functions declare stays with its current owner. Without the inherited owners, a
@@ -38,9 +39,12 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 			if record.GetOperatorStop() != nil {
 				t.inheritedStops[record.GetName()] = record
 			}
-			if record.GetKind() == wire.KindWorker {
+			switch {
+			case record.GetKind() == wire.KindWorker:
 				workerRecords = append(workerRecords, record)
-			} else if len(record.GetReplicas()) > 0 {
+			case record.GetKind() == publisher.KindJob:
+				t.inheritedJobs = append(t.inheritedJobs, record)
+			case len(record.GetReplicas()) > 0:
 				recordsWithReplicas = append(recordsWithReplicas, record)
 			}
 			for _, grant := range record.GetPorts() {

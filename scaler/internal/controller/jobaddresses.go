@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -23,7 +24,7 @@ func (c *Controller) PublishJobAddresses(ctx context.Context, name, namespace st
 			return
 		}
 		record := &wire.FunctionRecord{
-			Name: recordName, Namespace: namespace, Kind: "Job", Replicas: runs,
+			Name: recordName, Namespace: namespace, Kind: publisher.KindJob, Replicas: runs,
 			Specification: function.Encode(function.Default()),
 		}
 		if record, changed := t.Publisher.Set(record); changed {

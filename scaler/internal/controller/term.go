@@ -40,6 +40,8 @@ type leaderTerm struct {
 	followsLeader      bool // an earlier leader has published a function table
 
 	inheritedStops map[string]*wire.FunctionRecord // the previous leader's records that have an OperatorStop
+	// inheritedJobs holds the previous leader's records of job runs.
+	inheritedJobs []*wire.FunctionRecord
 
 	groups decide.Groups
 }
@@ -72,6 +74,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 	}
 	c.Publisher.BeginTerm(t.epoch)
 	defer c.Publisher.EndTerm()
+	c.Publisher.InheritJobs(time.Now(), t.inheritedJobs)
 	defer c.Workloads.StopTrackingWorkerChanges()
 	defer c.epoch.Store(0)
 	defer c.metrics.Store(nil)

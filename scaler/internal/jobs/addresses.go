@@ -62,6 +62,9 @@ func runAsReplica(run *orchestrator.Run) *wire.Replica {
 func (t *leaderTerm) publishAddresses(
 	ctx context.Context, jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run,
 ) error {
+	if t.publishedAddresses == nil {
+		t.publishedAddresses = t.inheritedAddresses()
+	}
 	current := t.addressesByJob(jobs, observedRuns)
 	for name := range t.publishedAddresses {
 		if _, ok := current[name]; !ok {
@@ -69,7 +72,7 @@ func (t *leaderTerm) publishAddresses(
 		}
 	}
 	for name, latest := range current {
-		if previous := t.publishedAddresses[name]; previous.namespace == latest.namespace &&
+		if previous := t.publishedAddresses[name]; len(latest.runs) > 0 && previous.namespace == latest.namespace &&
 			slices.EqualFunc(previous.runs, latest.runs, func(a, b *wire.Replica) bool { return proto.Equal(a, b) }) {
 			continue
 		}
@@ -82,4 +85,15 @@ func (t *leaderTerm) publishAddresses(
 		}
 	}
 	return nil
+}
+
+// inheritedAddresses returns the jobs whose records come from the previous leader, and must be replaced or withdrawn.
+func (t *leaderTerm) inheritedAddresses() map[string]runAddresses {
+	inherited := map[string]runAddresses{}
+	if t.PublishedJobs != nil {
+		for name, namespace := range t.PublishedJobs() {
+			inherited[name] = runAddresses{namespace: namespace}
+		}
+	}
+	return inherited
 }

@@ -2,10 +2,13 @@ package jobs
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -96,5 +99,39 @@ func TestConfigurationIncludesNamespaceTrust(t *testing.T) {
 		if queue.lastConfigure.GetNamespacesApart() == trust {
 			t.Errorf("with trust=%v the queue received %v", trust, queue.lastConfigure)
 		}
+	}
+}
+
+func TestRunsStayInternalWhenTheLeaderChanges(t *testing.T) {
+	t.Parallel()
+	identity := &orchestrator.Identity{Addresses: []orchestrator.OwnAddress{{IP: "10.0.0.1"}}}
+	runs := []*wire.Replica{{Name: "a", Identity: publisher.BuildIdentity(identity)}}
+	p := publisher.New("scaler-1", "")
+	p.BeginTerm(2)
+	p.InheritJobs(time.UnixMilli(0), []*wire.FunctionRecord{
+		{Name: "job/running", Namespace: "shop", Kind: publisher.KindJob, Replicas: runs},
+		{Name: "job/ended", Kind: publisher.KindJob, Replicas: runs},
+	})
+	expiries := map[string]int64{}
+	note := func(_ context.Context, name, _ string, runs []*wire.Replica) error {
+		delete(expiries, name)
+		for _, run := range runs {
+			expiries[name] = run.GetIdentity().GetAddresses()[0].GetExpiresUnixMs()
+		}
+		return nil
+	}
+	pages, _ := p.Pages(nil)
+	for page := range pages {
+		for _, record := range page.GetRecords() {
+			_ = note(t.Context(), record.GetName()[len("job/"):], "", record.GetReplicas())
+		}
+	}
+	if !maps.Equal(expiries, map[string]int64{"running": 10_000, "ended": 10_000}) {
+		t.Errorf("in the first table: %v", expiries)
+	}
+	term := &leaderTerm{Controller: New(Options{PublishedJobs: p.JobNamespaces, PublishAddresses: note})}
+	err := term.publishAddresses(t.Context(), nil, map[string]orchestrator.Run{"a": {Job: "running", Identity: identity}})
+	if err != nil || !maps.Equal(expiries, map[string]int64{"running": 0}) {
+		t.Errorf("once the runs are listed: %v, %v", expiries, err)
 	}
 }

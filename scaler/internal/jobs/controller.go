@@ -58,6 +58,8 @@ type Options struct {
 	Wake func(functions []string)
 	// SetDependencies is told Plan.Dependencies in every pass, before a run begins. It must not block.
 	SetDependencies func(map[string]string)
+	// PublishedJobs, if not nil, returns the namespace of each job that has addresses in the function table.
+	PublishedJobs func() map[string]string
 	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
 	PublishAddresses  func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
 	UnavailableReason string // message for callers, with a remedy
@@ -118,8 +120,8 @@ type leaderTerm struct {
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 	t := &leaderTerm{
 		Controller: c, imageBackoffs: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
-		publishedAddresses: map[string]runAddresses{}, requestSlots: make(chan struct{}, maxConcurrentRequests),
-		inFlight: map[string]bool{},
+		requestSlots: make(chan struct{}, maxConcurrentRequests),
+		inFlight:     map[string]bool{},
 	}
 	defer t.requests.Wait()
 	defer c.SetDependencies(nil)

@@ -1,7 +1,10 @@
 package publisher
 
 import (
+	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
@@ -56,4 +59,41 @@ func (p *Publisher) SetDeletedFunctions(now time.Time, before, after *workload.S
 		}
 	}
 	return records
+}
+
+// KindJob is the kind of the records that hold the addresses of job runs.
+const KindJob = "Job"
+
+// inheritedRunTTL limits how long the addresses of runs outlive their leader if the next one cannot list the runs.
+const inheritedRunTTL = 10 * time.Second
+
+// InheritJobs copies the jobs' records from the previous leader's table. Runs are published only after a term's first
+// table, and would be external callers in between.
+func (p *Publisher) InheritJobs(now time.Time, records []*wire.FunctionRecord) {
+	deadline := now.Add(inheritedRunTTL).UnixMilli()
+	for _, record := range records {
+		record = proto.CloneOf(record)
+		for _, run := range record.GetReplicas() {
+			run.State = wire.ReplicaState_REPLICA_STATE_GONE // so that only the addresses with an expiry count
+			for _, address := range run.GetIdentity().GetAddresses() {
+				if expiry := address.GetExpiresUnixMs(); expiry == 0 || expiry > deadline {
+					address.ExpiresUnixMs = deadline
+				}
+			}
+		}
+		p.Set(record)
+	}
+}
+
+// JobNamespaces returns the namespace of each job that has a record.
+func (p *Publisher) JobNamespaces() map[string]string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	namespaces := map[string]string{}
+	for name, record := range p.records {
+		if record.GetKind() == KindJob {
+			namespaces[strings.TrimPrefix(name, job.FunctionKeyPrefix)] = record.GetNamespace()
+		}
+	}
+	return namespaces
 }
