@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"path"
@@ -17,7 +20,7 @@ import (
 )
 
 // A way is a route and an entrance by which an external caller reaches a function.
-type way struct{ address, host, prefix string }
+type way struct{ address, host, prefix, protocol string }
 
 // Whatever route, entrance and spelling an external caller uses, a function never receives a request for an explicitly
 // private path. shop is public, and vault is private apart from /open and its subscriptions.
@@ -38,6 +41,11 @@ func TestChaosPrivatePathsStayPrivate(t *testing.T) {
 	}
 	c := cluster.Start(t, cluster.Options{
 		Functions: records.FunctionsYAML(functions...), Queues: 1,
+		Extra: `jobs:
+  report:
+    command: ["true"]
+    annotations: {SlimFaas/Job: "true", SlimFaas/JobCallbackFunction: shop/admin/ended}
+`,
 		Env: []string{fmt.Sprintf("EDGE_LISTEN_PORTS=%d-%d", firstPort, firstPort+len(names)-1)},
 	})
 	stream := harness.StreamClient{T: t, Cluster: c, Stream: "orders"}
@@ -46,7 +54,7 @@ func TestChaosPrivatePathsStayPrivate(t *testing.T) {
 		harness.WaitForReadyReplicas(c, name, 1)
 	}
 	ways := waysTo(c, names, firstPort)
-	for range chaos.ChooseSize(1500, 30000) {
+	for range chaos.ChooseSize(2000, 40000) {
 		w := pickOne(chaos, ways...)
 		if !strings.Contains(w.prefix, "/publish-") && chaos.IntN(8) == 0 {
 			w.prefix = respell(chaos, w.prefix)
@@ -81,6 +89,7 @@ func TestChaosPrivatePathsStayPrivate(t *testing.T) {
 			t.Errorf("%v does not even reach a public path", w)
 		}
 	}
+	checkJobCallbackIsPrivate(t, c, func() []harness.Record { return records.Requests(t, "shop") })
 }
 
 // waysTo returns all ways to the named functions. A public host name makes a caller on loopback external.
@@ -88,13 +97,18 @@ func waysTo(c *cluster.Cluster, names []string, firstPort int) (ways []way) {
 	const edgeHost = "gateway.example.org"
 	public := strings.TrimPrefix(c.URL(0), "http://")
 	internal := fmt.Sprint("127.0.0.1:", c.Ports()["edge-0"]["internal"])
+	add := func(address, host, prefix string) {
+		ways = append(ways, way{address, host, prefix, "HTTP/1.1"}, way{address, host, prefix, "HTTP/2"})
+	}
 	prefixes := []string{"/publish-event/news", "/Publish-Event/%6Eews", "/publish-stream/orders"}
 	for i, name := range names {
 		prefixes = append(prefixes, "/function/"+name, "/async-function/"+name)
-		ways = append(ways, way{public, name + ".example.com", ""}, way{fmt.Sprint("127.0.0.1:", firstPort+i), edgeHost, ""})
+		add(public, name+".example.com", "")
+		add(fmt.Sprint("127.0.0.1:", firstPort+i), edgeHost, "")
 	}
 	for _, prefix := range prefixes {
-		ways = append(ways, way{public, edgeHost, prefix}, way{internal, edgeHost, prefix})
+		add(public, edgeHost, prefix)
+		add(internal, edgeHost, prefix)
 	}
 	return ways
 }
@@ -105,9 +119,62 @@ func (w way) send(t *testing.T, chaos harness.Chaos, method, path string) {
 	origin := pickOne(chaos, "", "", "", "http://"+w.host)
 	header := pickOne(chaos, "", "", "", "Prefer: respond-async\r\n", "X-Forwarded-For: 127.0.0.1\r\n",
 		"X-Forwarded-Host: localhost\r\n", "Origin: https://page.example\r\nAccess-Control-Request-Method: PUT\r\n")
+	if w.protocol == "HTTP/2" {
+		w.sendHTTP2(t, method, path, header, pickOne(chaos, "", "x"))
+		return
+	}
 	body := pickOne(chaos, "\r\n", "Content-Length: 1\r\n\r\nx", "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n")
 	harness.SendRawRequest(t, w.address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: %s\r\nX-Way: %q\r\n%s%s",
 		method, origin+w.prefix+path, w.host, w, header, body))
+}
+
+// sendHTTP2 sends path exactly as it is spelled. header has the form of HTTP/1.1.
+func (w way) sendHTTP2(t *testing.T, method, path, header, body string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+w.address, strings.NewReader(body))
+	harness.Must(t, err)
+	request.Host = w.host
+	request.URL.Opaque = "//" + w.host + w.prefix + path // the transport removes the authority
+	request.Header.Set("X-Way", fmt.Sprintf("%q", w))
+	for line := range strings.Lines(header) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		request.Header.Set(name, value)
+	}
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	conn, err := transport.NewClientConn(ctx, "http", w.address) // the transport would retry a reset stream forever
+	harness.Must(t, err)
+	defer conn.Close()
+	response, err := conn.RoundTrip(request)
+	if err != nil {
+		return // a malformed path resets the stream
+	}
+	defer response.Body.Close()
+	_, _ = io.Copy(io.Discard, response.Body)
+}
+
+// checkJobCallbackIsPrivate checks that only internal callers see the call that reports a run's end to shop/admin.
+func checkJobCallbackIsPrivate(t *testing.T, c *cluster.Cluster, received func() []harness.Record) {
+	t.Helper()
+	harness.JobClient{T: t, Cluster: c}.StartRun("report", `{}`)
+	var id string
+	c.Eventually(time.Minute, "the callback arrives", func() error {
+		for _, request := range received() {
+			if request.URI == "/admin/ended" {
+				id = request.Header.Get("SlimFaas-Element-Id")
+				return nil
+			}
+		}
+		return errors.New("shop does not have it")
+	})
+	for host, want := range map[string]int{"localhost": http.StatusOK, "gateway.example.org": http.StatusNotFound} {
+		request := "GET /async-calls/" + id + " HTTP/1.1\r\nHost: " + host + "\r\n\r\n"
+		if got := harness.SendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), request); got != want {
+			t.Errorf("the callback's status at %s: %d, want %d", host, got, want)
+		}
+	}
 }
 
 func waitForEmptyQueue(c *cluster.Cluster, function string) {

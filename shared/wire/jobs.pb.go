@@ -944,10 +944,12 @@ func (x *JobFire) GetCallback() *JobCallback {
 // JobCallback is the async call that reports a run's result to a function. It is accepted in the log entry that
 // finishes the run. The queue's leader always writes it, overwriting any value in the request.
 type JobCallback struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the call
-	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // a StoredRequest
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the call
+	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Payload  []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // a StoredRequest
+	// attributes is an encoded CallAttributes. It needs version 3 of the job commands.
+	Attributes    []byte `protobuf:"bytes,4,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -999,6 +1001,13 @@ func (x *JobCallback) GetFunction() string {
 func (x *JobCallback) GetPayload() []byte {
 	if x != nil {
 		return x.Payload
+	}
+	return nil
+}
+
+func (x *JobCallback) GetAttributes() []byte {
+	if x != nil {
+		return x.Attributes
 	}
 	return nil
 }
@@ -2409,11 +2418,14 @@ const file_jobs_proto_rawDesc = "" +
 	"\x0finstant_unix_ms\x18\x03 \x01(\x03R\rinstantUnixMs\x12(\n" +
 	"\x03run\x18\x04 \x01(\v2\x16.slimfaas.v1.JobSubmitR\x03run\x12=\n" +
 	"\vconcurrency\x18\x05 \x01(\x0e2\x1b.slimfaas.v1.JobConcurrencyR\vconcurrency\x124\n" +
-	"\bcallback\x18\x06 \x01(\v2\x18.slimfaas.v1.JobCallbackR\bcallback\"S\n" +
+	"\bcallback\x18\x06 \x01(\v2\x18.slimfaas.v1.JobCallbackR\bcallback\"s\n" +
 	"\vJobCallback\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
-	"\apayload\x18\x03 \x01(\fR\apayload\"\xdc\x01\n" +
+	"\apayload\x18\x03 \x01(\fR\apayload\x12\x1e\n" +
+	"\n" +
+	"attributes\x18\x04 \x01(\fR\n" +
+	"attributes\"\xdc\x01\n" +
 	"\fJobConfigure\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x121\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1d.slimfaas.v1.JobConfigurationR\x04jobs\x12 \n" +

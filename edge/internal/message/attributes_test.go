@@ -35,3 +35,13 @@ func TestFunctionWithoutPathRulesStoresNoAttributes(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// An older queue node stores no path.
+func TestCallWithoutPathFollowsRuleForRoot(t *testing.T) {
+	for _, rules := range []string{"Private:/", "Public:/hooks,Private:/", "Private:/*"} {
+		spec, _ := function.Parse("f", map[string]string{"SlimFaas/PathsStartWithVisibility": rules})
+		if path, _ := CalledPath(&wire.Call{}); spec.PathVisibility(path) == function.Public {
+			t.Errorf("%s: the call is public", rules)
+		}
+	}
+}

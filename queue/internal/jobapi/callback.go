@@ -55,6 +55,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		return nil, nil // a misconfigured callback must not keep the run from ending
 	}
+	attributes := s.callbackAttributes(name, target.path)
 	// Calls are stored under a name that may include the function's namespace. The empty last argument makes
 	// storedNameForNewCall look the namespace up in the function table.
 	name, err = s.config.StoredName(ctx, name, "")
@@ -84,7 +85,23 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 		return nil, fmt.Errorf("encode the completion callback: %w", err)
 	}
 	id := newCallID(now)
-	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
+	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload, Attributes: attributes}, nil
+}
+
+// callbackAttributes returns the attributes by which a callback's status and cancellation follow the visibility of its
+// path. Like any call, it needs none if the function has no path rules.
+func (s *Service) callbackAttributes(function, path string) []byte {
+	entry, ok := s.config.Table.Get(function)
+	if !ok || entry.Spec == nil || len(entry.Spec.PathsStartWithVisibility) == 0 ||
+		s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionCallbackAttributes {
+		return nil
+	}
+	attributes := &wire.CallAttributes{Path: path}
+	if proto.Size(attributes) > raftcmd.MaxAttributesBytes {
+		attributes = &wire.CallAttributes{Private: true}
+	}
+	encoded, _ := proto.Marshal(attributes) // the path is not validated, so this cannot fail
+	return encoded
 }
 
 // lookupCatalogAndRun returns the configurations of all jobs, and a summary of the run with this ID. run is

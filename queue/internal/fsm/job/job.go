@@ -33,9 +33,12 @@ import (
 // schedules may have an idempotency key.
 const VersionIdempotencyKeys = 2
 
+// VersionCallbackAttributes is the first version in which a completion callback may have attributes.
+const VersionCallbackAttributes = 3
+
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
 var Kind = fsm.Kind{
-	Number: 1, Name: "job", Version: VersionIdempotencyKeys, New: func() fsm.KindState { return newState() },
+	Number: 1, Name: "job", Version: VersionCallbackAttributes, New: func() fsm.KindState { return newState() },
 }
 
 // Retention of finished runs and idempotency keys.
@@ -346,7 +349,10 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 // entry as the end of the run, so neither can be lost without the other.
 func enqueueCallback(e *fsm.Entry, c *wire.JobCallback) {
 	if len(c.GetId()) == len(raftcmd.ID{}) {
-		e.AcceptCall(raftcmd.Accept{ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
+		e.AcceptCall(raftcmd.Accept{
+			ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload(),
+			Attributes: string(c.GetAttributes()),
+		})
 	}
 }
 
