@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -260,5 +261,30 @@ func TestReservedNamesAreLimitedOnlyBySize(t *testing.T) {
 		if evicted, overQuota := NamesToEvict(fx.machine, maxNames); evicted != nil || overQuota["internal"] != want {
 			t.Errorf("limit %d: evicted %v, over quota %v", maxNames, evicted, overQuota)
 		}
+	}
+}
+
+// The messages of a suspended subscription are not calls yet.
+func TestNameWithStreamBacklogDoesNotExpire(t *testing.T) {
+	m := fsm.New(Kind, stream.Kind)
+	commands := []raftcmd.Command{
+		raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(joinCommand("1", &wire.WorkerFunction{Name: "f"}))},
+		raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(&wire.WorkerCommand{Leaves: []string{"1"}})},
+	}
+	for _, c := range []*wire.StreamCommand{
+		{Command: &wire.StreamCommand_Subscribe{Subscribe: &wire.StreamSubscribe{Create: true, Declared: true}}},
+		{Command: &wire.StreamCommand_Subscribe{Subscribe: &wire.StreamSubscribe{Private: true, Declared: true}}},
+		{Command: &wire.StreamCommand_Append{Append: &wire.StreamAppend{Id: []byte("0123456789abcdef")}}},
+	} {
+		proto.Merge(c, &wire.StreamCommand{Stream: "s", Function: "f", MaxBytes: 1 << 20, MaxStreams: 1})
+		command, err := stream.EncodeCommand(c, []byte("message"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		commands = append(commands, command)
+	}
+	results, _, _ := m.Apply(1, raftcmd.Batch{NowUnixMs: 5000, Commands: commands})
+	if names := ExpiredNames(m, 6000); names != nil || m.StoresAnythingOf("f") {
+		t.Errorf("expired: %v, after %+v", names, results)
 	}
 }
