@@ -6710,9 +6710,14 @@ type FunctionRecord struct {
 	// happened often enough to be a problem.
 	WakeLoop uint32 `protobuf:"varint,80,opt,name=wake_loop,json=wakeLoop,proto3" json:"wake_loop,omitempty"`
 	// operator_stop is set during a restart, and during a pause that has a timeout. Only the next leading scaler reads it.
-	OperatorStop  *OperatorStop `protobuf:"bytes,90,opt,name=operator_stop,json=operatorStop,proto3" json:"operator_stop,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OperatorStop *OperatorStop `protobuf:"bytes,90,opt,name=operator_stop,json=operatorStop,proto3" json:"operator_stop,omitempty"`
+	// longest_drain_ms is how long requests may delay the drain in progress. It is 0 without a drain or a limit.
+	LongestDrainMs uint64 `protobuf:"varint,91,opt,name=longest_drain_ms,json=longestDrainMs,proto3" json:"longest_drain_ms,omitempty"`
+	// releases_held_calls is set while a request on a replica that takes nested calls has no response yet. It may be
+	// waiting for a call that an edge holds back, so edges let those through from time to time.
+	ReleasesHeldCalls bool `protobuf:"varint,92,opt,name=releases_held_calls,json=releasesHeldCalls,proto3" json:"releases_held_calls,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
@@ -6946,6 +6951,20 @@ func (x *FunctionRecord) GetOperatorStop() *OperatorStop {
 		return x.OperatorStop
 	}
 	return nil
+}
+
+func (x *FunctionRecord) GetLongestDrainMs() uint64 {
+	if x != nil {
+		return x.LongestDrainMs
+	}
+	return 0
+}
+
+func (x *FunctionRecord) GetReleasesHeldCalls() bool {
+	if x != nil {
+		return x.ReleasesHeldCalls
+	}
+	return false
 }
 
 // OperatorStop is what a new leading scaler needs to continue a restart or pause.
@@ -9326,8 +9345,10 @@ type FunctionDemand struct {
 	// working_replicas names the replicas that have running or awaiting calls. If it is truncated, those that are not
 	// ready come first. An older node omits it.
 	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// abandoned counts the awaiting calls whose process has ended. They do not count for working_replicas.
+	Abandoned     uint64 `protobuf:"varint,31,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionDemand) Reset() {
@@ -9449,6 +9470,13 @@ func (x *FunctionDemand) GetWorkingReplicas() []string {
 		return x.WorkingReplicas
 	}
 	return nil
+}
+
+func (x *FunctionDemand) GetAbandoned() uint64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return 0
 }
 
 // FactsChanged announces that overrides have changed. If it is lost, the next poll finds the change.
@@ -10619,7 +10647,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xf9\a\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd3\b\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -10651,7 +10679,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
 	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
 	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +
-	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\"\xbe\x01\n" +
+	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\x12(\n" +
+	"\x10longest_drain_ms\x18[ \x01(\x04R\x0elongestDrainMs\x12.\n" +
+	"\x13releases_held_calls\x18\\ \x01(\bR\x11releasesHeldCalls\"\xbe\x01\n" +
 	"\fOperatorStop\x12\"\n" +
 	"\n" +
 	"timeout_ms\x18\x01 \x01(\x04H\x00R\ttimeoutMs\x88\x01\x01\x12\"\n" +
@@ -10859,7 +10889,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\x91\x03\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\xaf\x03\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -10876,7 +10906,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vbusy_status\x18\v \x01(\rR\n" +
 	"busyStatus\x12\x1e\n" +
 	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\x12)\n" +
-	"\x10working_replicas\x18\x1e \x03(\tR\x0fworkingReplicas\"$\n" +
+	"\x10working_replicas\x18\x1e \x03(\tR\x0fworkingReplicas\x12\x1c\n" +
+	"\tabandoned\x18\x1f \x01(\x04R\tabandoned\"$\n" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
