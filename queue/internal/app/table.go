@@ -50,8 +50,10 @@ func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
 func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function {
 	f := dispatch.Function{
 		Name: storedName, TableName: entry.Record.GetName(), Workload: entry.Record.GetWorkload(), Spec: entry.Spec,
+		Instances: map[string]string{},
 	}
 	for _, r := range entry.Record.GetReplicas() {
+		f.Instances[r.GetName()] = r.GetInstance()
 		if notice := r.GetStopNotice(); notice != "" {
 			if f.StopNotices == nil {
 				f.StopNotices = map[string]string{}

@@ -268,6 +268,7 @@ func (a *assigner) onAwaitingCallback(q *functionQueue, att *attempt, c fsm.Call
 // onAttemptEnded releases the resources of an attempt whose end has been committed.
 func (a *assigner) onAttemptEnded(att *attempt, updatedCall fsm.Call) {
 	delete(a.attempts, att.ID)
+	delete(att.functionQueue.formerInstances, att)
 	if att.spec == nil {
 		a.attemptsWithoutSpec--
 	}

@@ -80,8 +80,9 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
 		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaitingCallback,
-		Waiting: q.counts.delayed, WorkingReplicas: q.workingReplicas(),
+		Waiting: q.counts.delayed,
 	}
+	d.WorkingReplicas, d.Abandoned = q.workingReplicas()
 	// NextTryInMs is the time until the earliest delayed call may be attempted.
 	if dueAtMs, ok := q.nextDueTime(); ok {
 		d.HasNextTry = true

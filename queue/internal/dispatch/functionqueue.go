@@ -21,6 +21,8 @@ type Function struct {
 	WorkerSessions map[string]uint64
 	// StopNotices explains, by name, why replicas are stopped although they have work in progress.
 	StopNotices map[string]string
+	// Instances maps the name of each replica, in any state, to its incarnation.
+	Instances map[string]string
 	// TableName is the function's name in the function table, which edges and scalers use. It can differ from
 	// Name in whether it includes the namespace. Empty means the same as Name.
 	TableName string
@@ -58,6 +60,8 @@ type functionQueue struct {
 	counts         callCounts
 	usedSlots      int // held by attempts in progress and by those whose start Raft has yet to commit
 	slotsByReplica map[string]int
+	// formerInstances holds the incarnation that got an attempt, once that has left the function table.
+	formerInstances map[*attempt]string
 	// skipReplicaUntil holds the replicas for which an edge has just given a call back unsent, usually
 	// because the edge's function table is newer than ours. They are skipped until the given time.
 	skipReplicaUntil map[string]time.Time

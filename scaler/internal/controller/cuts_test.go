@@ -238,3 +238,23 @@ func TestRepeatedCommandKeepsItsTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestStopDoesNotAwaitCallbackOfEndedProcess(t *testing.T) {
+	for _, command := range []string{"restart", "pause"} {
+		t.Run(command, func(t *testing.T) {
+			runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
+				fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 2, Abandoned: 1})
+				fx.sleep(15 * time.Second)
+				old := fx.replicaInstances("f")[0]
+				isStopped := func() bool { return !slices.Contains(fx.replicaInstances("f"), old) }
+				fx.restartOrPause(command, nil)
+				fx.assertNever("it stops while it owes a callback", 20*time.Second, isStopped)
+				fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1, Abandoned: 1})
+				fx.waitUntil("it stops", 15*time.Second, isStopped)
+				if cuts := fx.explain("f").Cuts; len(cuts) > 0 {
+					t.Errorf("cuts: %+v", cuts)
+				}
+			})
+		})
+	}
+}

@@ -115,13 +115,13 @@ func (t *leaderTerm) drainLimits(reason drain.Reason, operator *operatorTimeout)
 // That works even with an older queue, which does not name their replicas.
 func (st *functionState) awaitsCallbacks(reason drain.Reason) bool {
 	stopsAll := reason == drain.Restart || reason == drain.Pause
-	return st.turn.AwaitsCallbacks || (stopsAll && st.decisionInput.AsyncCalls.AwaitingCallback > 0)
+	return st.turn.AwaitsCallbacks || (stopsAll && st.decisionInput.AsyncCalls.OwedCallbacks() > 0)
 }
 
 // replicasAwaitingCallbacks returns the replicas that may have accepted an async call with 202. An edge sees that
 // response before the queue does, which counts the call as running until then.
 func (t *leaderTerm) replicasAwaitingCallbacks(f *decide.Function) []string {
-	if f.AsyncCalls.AwaitingCallback == 0 && int(f.AsyncCalls.Running) <= f.OpenCalls.AsyncAndEventCalls {
+	if f.AsyncCalls.OwedCallbacks() == 0 && int(f.AsyncCalls.Running) <= f.OpenCalls.AsyncAndEventCalls {
 		return nil
 	}
 	return t.QueueDemand.WorkingReplicas(f.Name)

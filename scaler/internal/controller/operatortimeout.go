@@ -74,7 +74,7 @@ func (st *functionState) explainOperatorWait(e *Explanation) {
 	if st.operatorTimeout != nil && (st.restart != nil || input.Paused) {
 		e.DrainTimeoutSeconds = new(st.operatorTimeout.timeout.Seconds())
 	}
-	if calls := input.AsyncCalls.Running + input.AsyncCalls.AwaitingCallback; input.Paused && st.drain == nil &&
+	if calls := input.AsyncCalls.Running + input.AsyncCalls.OwedCallbacks(); input.Paused && st.drain == nil &&
 		calls > 0 && st.decision.Replicas > 0 {
 		e.WaitingFor = append(e.WaitingFor, fmt.Sprintf("the async calls that have begun (%d)", calls))
 	}

@@ -143,6 +143,7 @@ type AsyncCalls struct {
 	Running          uint64
 	AwaitingCallback uint64    // accepted by the function with 202; the result has not been reported yet
 	Delayed          uint64    // not due yet: waiting for a retry or a requested delay
+	Abandoned        uint64    // the calls AwaitingCallback whose process has ended
 	NextAttemptAt    time.Time // when the first Delayed call is due; zero if none
 	OldestDueAt      time.Time // when the oldest Queued call became due; zero if none or unknown
 	// ConcurrencyLimit is the reduced number of concurrent calls for a function that reported being busy.
@@ -151,6 +152,9 @@ type AsyncCalls struct {
 	ConcurrencyLimit, BusyStatus int
 	BusyAt                       time.Time
 }
+
+// OwedCallbacks returns how many callbacks the current replicas have yet to send. Only those delay a stop.
+func (c AsyncCalls) OwedCallbacks() uint64 { return c.AwaitingCallback - c.Abandoned }
 
 // asyncCallsPerReplica returns how many queued calls one replica runs at once.
 func (f *Function) asyncCallsPerReplica() int {

@@ -177,7 +177,7 @@ func (p *groupPass) plan(turns map[string]Turn) {
 			t.Dependents = p.dependents[m.Name]
 			t.nestedCallsOfDependents = p.nestedCallsOfDependents(m)
 			t.HoldsBackJobs = t.handover.awaitedJob != "" || t.handover.phase > awaitingIdle
-			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.AwaitingCallback > 0
+			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.OwedCallbacks() > 0
 		default:
 			t.MayStart, t.repeatsStart = mayStart, m.StartUnconfirmed
 		}
@@ -361,7 +361,7 @@ func hasRunningWork(f *Function) bool {
 // RunningRequests returns the number of requests and async attempts in progress.
 func (f *Function) RunningRequests() int {
 	attempts := max(f.OpenCalls.AsyncAndEventCalls, int(f.AsyncCalls.Running)) // both the edges and the queue count them
-	return max(f.OpenCalls.InFlight-f.OpenCalls.Standing, 0) + attempts + int(f.AsyncCalls.AwaitingCallback)
+	return max(f.OpenCalls.InFlight-f.OpenCalls.Standing, 0) + attempts + int(f.AsyncCalls.OwedCallbacks())
 }
 
 // hasWaitingWork reports whether calls, a trigger, an operator or a wake request after wokenAfter ask f to run.

@@ -23,7 +23,7 @@ func decidePaused(now time.Time, f *Function) Decision {
 		WhatWouldChangeIt: "stays at 0 replicas until you run: slimfaas resume " + f.Name,
 	}
 	mayWait := f.PauseDeadline.IsZero() || now.Before(f.PauseDeadline)
-	if mayWait && f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
+	if mayWait && f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.OwedCallbacks() > 0 {
 		d.ReevaluateAt = f.PauseDeadline
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		d.Reason += "; its running async calls finish first"

@@ -13,6 +13,7 @@ import (
 // requested delay.
 type AsyncCalls struct {
 	Queued, Running, AwaitingCallback, Delayed uint64
+	Abandoned                                  uint64    // the calls AwaitingCallback whose process has ended
 	NextAttemptAt                              time.Time // when the first Delayed call is due; zero if none
 	OldestDueAt                                time.Time // when the oldest Queued call became due; zero if none or unknown
 	ConcurrencyLimit                           int       // reduced limit of a busy function; 0 if not reduced
@@ -164,8 +165,8 @@ func (q *QueueDemand) ApplySnapshot(requestedAt, now time.Time, report *wire.Dem
 }
 
 // callCounts returns the counts without the times, which differ in every report.
-func (calls AsyncCalls) callCounts() [4]uint64 {
-	return [4]uint64{calls.Queued, calls.Running, calls.AwaitingCallback, calls.Delayed}
+func (calls AsyncCalls) callCounts() [5]uint64 {
+	return [5]uint64{calls.Queued, calls.Running, calls.AwaitingCallback, calls.Delayed, calls.Abandoned}
 }
 
 func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
@@ -173,6 +174,7 @@ func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
 	// delayed.
 	calls := AsyncCalls{
 		Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting(),
+		Abandoned: min(f.GetAbandoned(), f.GetAwaiting()),
 	}
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
