@@ -128,11 +128,9 @@ require('node:http').createServer((req, res) => res.end('version 1')).on('upgrad
 process.on('SIGTERM', () => setTimeout(() => { console.log('open at the stop: ' + open); process.exit() }, 1000))
 `
 
-func TestWatchClosesWebSockets(t *testing.T) {
-	requirePrograms(t, "node")
-	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
-	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
-	up.Get("/", "version 1")
+// openWebSocket holds an upgraded connection until the test ends.
+func openWebSocket(t *testing.T, up *Up) {
+	t.Helper()
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, up.URL+"/", nil)
 	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
 	request.Host = request.URL.Host
@@ -141,7 +139,15 @@ func TestWatchClosesWebSockets(t *testing.T) {
 	if err != nil || response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatal(response, err)
 	}
-	defer response.Body.Close()
+	t.Cleanup(func() { _ = response.Body.Close() })
+}
+
+func TestWatchClosesWebSockets(t *testing.T) {
+	requirePrograms(t, "node")
+	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	up.Get("/", "version 1")
+	openWebSocket(t, up)
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(webSocketApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -117,6 +117,8 @@ type LocalReplica struct {
 	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop
 	// signal so that the edges can close its upgraded and TCP connections.
 	AwaitsDisconnect bool `json:"awaitsDisconnect,omitempty"`
+	// Leaving is set with AwaitsDisconnect if the function is being removed instead of restarted.
+	Leaving bool `json:"leaving,omitempty"`
 	// Addresses lists a container's IP addresses on all networks that it shares with SlimFaas, separated by spaces.
 	// It is empty for a process, which has no address of its own.
 	Addresses string `json:"addresses,omitempty"`
@@ -171,3 +173,7 @@ type LocalStatus struct {
 // WatchDrainTimeout is how long an agent delays the stop signal of a replica that AwaitsDisconnect. It is short,
 // because a developer is waiting for the restart.
 const WatchDrainTimeout = 2 * time.Second
+
+// RemovalDrainTimeout replaces WatchDrainTimeout for a replica that is Leaving. Requests get the same time when the
+// whole local stack shuts down.
+const RemovalDrainTimeout = 8 * time.Second

@@ -302,9 +302,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	}
 	s.processes = slices.DeleteFunc(s.processes, func(r *restarter) bool { return slices.Contains(processes, r) })
 	s.mu.Unlock()
-	var wg sync.WaitGroup
-	wg.Go(func() { s.jobRunner.Remove(jobs) })
-	// The callback delays stopping the replicas until the edges no longer route to them.
+	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
 	s.fleet.Remove(functions, func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
@@ -314,7 +312,6 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 			return f.Spec.DefaultVisibility == function.Private
 		})
 		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
-		wg.Wait() // wait for the jobs first, because `slimfaas up` exits as soon as the functions are gone
 	})
 	shutdownAll(processes)
 	for _, r := range processes {

@@ -58,7 +58,8 @@ func (f *Function) OriginsAt(addr netip.Addr) (origin *Function, byProcessGroup 
 		candidate := value.(*Function)
 		for _, r := range candidate.Record().GetReplicas() {
 			switch {
-			case r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE:
+			case r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE &&
+				r.GetNestedCalls() == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED:
 			case addr.IsLoopback():
 				if group := processGroup(r); group > 0 {
 					byProcessGroup[group] = candidate

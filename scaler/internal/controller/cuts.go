@@ -25,8 +25,8 @@ type cutHistory struct {
 	latest []Cut
 	// notices are published with the replicas that are stopped during requests, for the errors of those requests.
 	notices map[drain.Victim]string
-	// restartedByWatch lists the replicas that the agent was stopping by itself in the last pass.
-	restartedByWatch []drain.Victim
+	// stoppedByAgent lists the replicas that the agent was stopping by itself in the last pass.
+	stoppedByAgent []drain.Victim
 }
 
 func (h *cutHistory) add(now time.Time, detail string) {
@@ -93,22 +93,24 @@ func (t *leaderTerm) reportCutsOfDependents(now time.Time, f *workload.Function,
 	}
 }
 
-// reportWatchCuts logs and remembers a restart by --watch that begins while the function has open calls.
-func (t *leaderTerm) reportWatchCuts(now time.Time, f *workload.Function, st *functionState) {
+// reportAgentCuts logs and remembers a stop by the agent that begins while the function has open calls.
+func (t *leaderTerm) reportAgentCuts(now time.Time, f *workload.Function, st *functionState) {
 	var stopping []drain.Victim
+	var reason drain.Reason
 	for i := range f.Replicas {
 		if r := &f.Replicas[i]; r.AwaitsDisconnect {
+			reason = drain.AgentReason(r.IsLeaving)
 			stopping = append(stopping, drain.Victim{Name: r.Name, Instance: r.IncarnationID})
 		}
 	}
-	isNew := len(stopping) > 0 && !slices.Contains(st.cuts.restartedByWatch, stopping[0])
-	st.cuts.restartedByWatch = stopping
+	isNew := len(stopping) > 0 && !slices.Contains(st.cuts.stoppedByAgent, stopping[0])
+	st.cuts.stoppedByAgent = stopping
 	calls := st.decisionInput.OpenCalls
 	// Idle TCP connections are closed too, but are not in flight.
 	open := max(st.decisionInput.RunningRequests()+calls.Standing, calls.Connections)
 	if isNew && open > 0 {
-		detail := fmt.Sprintf("with calls open (%d), %s", open, drain.WatchNotice())
+		detail := fmt.Sprintf("with calls open (%d), %s", open, drain.AgentNotice(reason))
 		st.cuts.add(now, detail)
-		t.Log.Info("restarting a replica with open calls", "fn", f.Name, "detail", detail)
+		t.Log.Info("stopping a replica with open calls", "fn", f.Name, "detail", detail)
 	}
 }

@@ -133,12 +133,18 @@ func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire
 	if st.decisionInput.Paused && st.decisionInput.RunningRequests() > 0 { // calls are refused before the drain begins
 		withoutDrain = wire.NestedCalls_NESTED_CALLS_FROM_ALL
 	}
-	if st.drain == nil && withoutDrain == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED {
+	if st.drain == nil && withoutDrain == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED &&
+		!slices.ContainsFunc(f.Replicas, takesNestedForAgent) {
 		return nil
 	}
 	byReplica := map[drain.Victim]wire.NestedCalls{}
 	for i, id := range allReplicaIDs(f) {
 		switch {
+		case takesNestedForAgent(f.Replicas[i]):
+			byReplica[id] = wire.NestedCalls_NESTED_CALLS_FROM_DRAINING
+			if decide.HasEarlierWork(st.decisionInput) {
+				byReplica[id] = wire.NestedCalls_NESTED_CALLS_FROM_ALL
+			}
 		case f.Replicas[i].Phase != orchestrator.Ready || slices.Contains(st.stoppingReplicas, id):
 		case st.drain != nil && slices.Contains(st.drain.Victims, id):
 			byReplica[id] = st.drain.NestedCalls[id]
@@ -147,6 +153,12 @@ func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire
 		}
 	}
 	return byReplica
+}
+
+// takesNestedForAgent reports whether the agent is draining the replica by itself, and nested calls may reach it.
+func takesNestedForAgent(r orchestrator.Replica) bool {
+	return r.AwaitsDisconnect && r.WasReady &&
+		drain.LimitsFor(drain.AgentReason(r.IsLeaving), drain.Timeouts{}).AdmitsNested
 }
 
 // drainDeadline returns when the function's drain next stops waiting for something. It returns the zero time if

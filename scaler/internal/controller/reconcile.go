@@ -103,7 +103,7 @@ func (t *leaderTerm) reconcile(
 		st.applyIdleCheck(evaluator)
 		st.applyRestart(now, fn, t.drainLimits(drain.RollingRestart, st.operatorTimeout).Requests.Timeout)
 		t.logIdleHold(fn, st)
-		t.reportWatchCuts(now, fn, st)
+		t.reportAgentCuts(now, fn, st)
 		nextPassAt = earliestAfter(nextPassAt, st.decision.ReevaluateAt, now)
 		action := t.advanceDrain(now, fn, st, scaleDownBlocker)
 		t.updateWakeLoop(now, fn, st, action)

@@ -108,11 +108,11 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	for _, r := range newRecord.GetReplicas() {
 		victim := drain.Victim{Name: r.GetName(), Instance: r.GetInstance()}
 		r.StopNotice = cmp.Or(inputs.stopNotices[victim], r.GetStopNotice())
+		r.NestedCalls = inputs.nestedCalls[victim]
 		if r.GetClosure() == wire.Closure_CLOSURE_ALL { // the agent is stopping it
 			continue
 		}
 		r.AwaitsRestart = st.restart.isOldReplica(victim)
-		r.NestedCalls = inputs.nestedCalls[victim]
 		r.KeepsSessions = keepsSessions[victim]
 		switch closures[victim] {
 		case drain.CloseSilent:

@@ -68,7 +68,7 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 	wasStopping := h.phase == stoppingHolder
 	h.phase = drainingDependents
 	for _, f := range dependents {
-		if wasStopping && !hasEarlierWork(f) {
+		if wasStopping && !HasEarlierWork(f) {
 			continue // the holder's last requests are calling it, and must not cancel the holder's drain
 		}
 		timeout := p.limits.ConnectionTimeout
@@ -93,8 +93,8 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 	return time.Time{}
 }
 
-// hasEarlierWork is like hasRunningWork, but leaves out nested calls.
-func hasEarlierWork(f *Function) bool {
+// HasEarlierWork is like hasRunningWork, but leaves out nested calls.
+func HasEarlierWork(f *Function) bool {
 	return f.RunningRequests()+f.OpenCalls.Standing-f.OpenCalls.Silent > f.OpenCalls.Admitted
 }
 
@@ -104,7 +104,7 @@ func (p *groupPass) nestedCallsOfDependents(holder *Member) wire.NestedCalls {
 	switch {
 	case p.turn.phase < drainingDependents || holder.RequestedReplicas == 0:
 		return wire.NestedCalls_NESTED_CALLS_UNSPECIFIED
-	case p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], hasEarlierWork):
+	case p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], HasEarlierWork):
 		return wire.NestedCalls_NESTED_CALLS_FROM_ALL
 	default:
 		return wire.NestedCalls_NESTED_CALLS_FROM_DRAINING

@@ -60,8 +60,10 @@ func (c Cut) DescribeForDependent(reason Reason, dependent string) string {
 		work)
 }
 
-// WatchNotice describes the only stop that an agent decides by itself.
-func WatchNotice() string { return Cut{Limit: LimitsFor(Watch, Timeouts{}).Requests}.Notice(Watch) }
+// AgentNotice describes a stop that an agent decides by itself.
+func AgentNotice(reason Reason) string {
+	return Cut{Limit: LimitsFor(reason, Timeouts{}).Requests}.Notice(reason)
+}
 
 // Notice returns the text for the caller of a request that fails because of the cut.
 func (c Cut) Notice(reason Reason) string {
@@ -71,6 +73,9 @@ func (c Cut) Notice(reason Reason) string {
 func (l Limit) describeCut() string {
 	if l.Setting == settingForce {
 		return "without waiting; omit " + settingForce + " to wait"
+	}
+	if l.Setting == settingPause {
+		return fmt.Sprintf("after at most %s; run `%s` first to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
 	}
 	if l.Setting == settingWatch {
 		return fmt.Sprintf("after at most %s; set %s in the manifest to exclude the function",

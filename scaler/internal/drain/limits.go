@@ -18,7 +18,8 @@ const (
 	Pause
 	Override // an operator has set a lower replica count
 	Autoscale
-	Watch // slimfaas up --watch has seen a file change
+	Watch   // slimfaas up --watch has seen a file change
+	Removal // one slimfaas up has ended while others keep the stack running
 )
 
 // String names the reason so that it can follow the word "for".
@@ -26,6 +27,7 @@ func (r Reason) String() string {
 	return [...]string{
 		Sleep: "sleep", GroupSwitch: "a switch in its exclusive group", Restart: "a restart", RollingRestart: "a restart",
 		Pause: "a pause", Override: "a scale-in by an operator", Autoscale: "autoscaling", Watch: "a restart by --watch",
+		Removal: "the end of its `slimfaas up`",
 	}[r]
 }
 
@@ -47,6 +49,7 @@ const (
 	settingTimeout = "--timeout"
 	settingForce   = "--force"
 	settingWatch   = "watch: false"
+	settingPause   = "slimfaas pause"
 )
 
 // Limit is how long a drain waits for one kind of work. The zero value is no limit.
@@ -99,7 +102,9 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 	limits.AdmitsNested = reason == Restart || reason == Pause || reason == GroupSwitch
 	switch {
 	case reason == Watch: // the supervisor times this drain itself, so that it works without a scaler
-		return Limits{Requests: Limit{wire.WatchDrainTimeout, settingWatch}, Connections: Limit{0, settingWatch}}
+		return agentLimits(wire.WatchDrainTimeout, settingWatch)
+	case reason == Removal:
+		return agentLimits(wire.RemovalDrainTimeout, settingPause)
 	case isCommand && timeouts.Operator != nil:
 		limits.Requests = Limit{*timeouts.Operator, settingTimeout}
 		if *timeouts.Operator == 0 {
@@ -118,4 +123,17 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 		limits.Admitted = timeouts.Manual
 	}
 	return limits
+}
+
+// agentLimits returns the limits of a stop that an agent decides by itself.
+func agentLimits(timeout time.Duration, setting string) Limits {
+	return Limits{Requests: Limit{timeout, setting}, Connections: Limit{0, setting}, AdmitsNested: true}
+}
+
+// AgentReason returns why an agent stops a replica by itself.
+func AgentReason(isLeaving bool) Reason {
+	if isLeaving {
+		return Removal
+	}
+	return Watch
 }

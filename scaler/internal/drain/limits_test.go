@@ -17,6 +17,7 @@ func TestLimitsFor(t *testing.T) {
 		operator = drain.Limit{Timeout: time.Hour, Setting: "--timeout"}
 		force    = drain.Limit{Setting: "--force"}
 		watch    = drain.Limit{Timeout: 2 * time.Second, Setting: "watch: false"}
+		removal  = drain.Limit{Timeout: 8 * time.Second, Setting: "slimfaas pause"}
 
 		defaults     = drain.Timeouts{Idle: idle.Timeout, Manual: manual.Timeout}
 		explicitIdle = drain.Timeouts{Idle: idle.Timeout, IdleIsExplicit: true, Manual: manual.Timeout}
@@ -40,6 +41,7 @@ func TestLimitsFor(t *testing.T) {
 		{drain.Override, defaults, manual, manual, none, false},
 		{drain.Autoscale, defaults, none, none, manual, false},
 		{drain.Watch, defaults, watch, drain.Limit{Setting: watch.Setting}, none, false},
+		{drain.Removal, defaults, removal, drain.Limit{Setting: removal.Setting}, none, false},
 
 		{drain.Sleep, explicitIdle, idle, idle, none, false},
 		{drain.GroupSwitch, explicitIdle, idle, idle, none, true},
@@ -63,7 +65,8 @@ func TestLimitsFor(t *testing.T) {
 		want := drain.Limits{
 			Requests: c.requests, Connections: c.connections, Upgraded: c.upgraded, ClosesSilent: c.closesSilent,
 		}
-		want.AdmitsNested = c.reason == drain.Restart || c.reason == drain.Pause || c.reason == drain.GroupSwitch
+		want.AdmitsNested = c.reason == drain.Restart || c.reason == drain.Pause || c.reason == drain.GroupSwitch ||
+			c.reason == drain.Watch || c.reason == drain.Removal
 		if c.requests == manual {
 			want.Admitted = manual.Timeout
 		}

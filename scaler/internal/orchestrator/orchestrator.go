@@ -158,6 +158,8 @@ type Replica struct {
 	HasEnded bool
 	// AwaitsDisconnect is true for a terminating replica whose stop signal waits for the edges to close its connections.
 	AwaitsDisconnect bool
+	// IsLeaving is true if it AwaitsDisconnect because its function is being removed.
+	IsLeaving bool
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.

@@ -50,7 +50,7 @@ type Fleet struct {
 	mu                 sync.Mutex // guards the fields below; never held while waiting
 	workloads          map[string]*workload
 	sortedNames        []string
-	removedWorkloads   []*workload // removed but still running; listed only by Status
+	removedWorkloads   []*workload // removed, but the edges may not know yet; listed only by Status
 	lastInstanceNumber int
 	stopping           bool
 }
@@ -70,7 +70,7 @@ type workload struct {
 	// waitingForOldReplicas is set while all replicas are shutting down. No new replica starts until they are
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
-	removed               bool // it is no longer published, although its processes may still run
+	leavingSince          time.Time // when its removal began, or zero
 }
 
 // replica is one numbered replica of a workload. It runs one process at a time, and starts a new one after a
@@ -218,7 +218,7 @@ func (f *Fleet) setDesiredReplicas(w *workload, n int, preferredToStop []string)
 // startMissingReplicas starts replicas until the desired number is reached. f.mu must be held.
 func (f *Fleet) startMissingReplicas(w *workload) {
 	w.waitingForOldReplicas = w.waitingForOldReplicas && len(w.replicas) > 0
-	if w.waitingForOldReplicas || w.removed || f.stopping {
+	if w.waitingForOldReplicas || !w.leavingSince.IsZero() || f.stopping {
 		return
 	}
 	for index, active := 0, len(w.activeReplicas()); active < w.desiredReplicas; index++ {

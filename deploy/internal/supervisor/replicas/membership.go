@@ -6,16 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/localapi"
-)
-
-const (
-	// removalDrainTimeout is how long the calls of a removed function may take to finish, the same as when
-	// all of SlimFaas shuts down.
-	removalDrainTimeout = 8 * time.Second
-	// drainPollInterval is the pause between checks for open connections.
-	drainPollInterval = 25 * time.Millisecond
 )
 
 // Add adds functions to a running fleet (the set of functions whose replicas run as local processes), either
@@ -37,28 +28,26 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 	return nil
 }
 
-// Remove removes functions and returns when their processes have exited. It announces the removal, calls
-// waitUnpublished to wait until the edges (the proxies) have stopped routing to the functions, lets running
-// calls finish, and then stops the processes, each function before those that it depends on.
+// Remove drains and stops functions, each before those that it depends on. They stay published meanwhile, so that the
+// edges close their standing connections and their last requests can make calls. It then announces the removal, and
+// calls waitUnpublished to wait until the edges know of it.
 func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	var removed []*workload
 	f.mu.Lock()
 	for _, name := range names {
 		if w := f.workloads[name]; w != nil {
 			removed = append(removed, w)
-			f.unpublish(w)
+			w.leavingSince = time.Now()
 		}
 	}
 	f.mu.Unlock()
-	waitUnpublished()
-	for deadline := time.Now().Add(removalDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
-		select {
-		case <-f.opts.ForceStopCh:
-			deadline = time.Time{}
-		case <-time.After(drainPollInterval):
-		}
-	}
 	f.stopInOrder(removed)
+	f.mu.Lock()
+	for _, w := range removed {
+		f.unpublish(w)
+	}
+	f.mu.Unlock()
+	waitUnpublished()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.removedWorkloads = slices.DeleteFunc(f.removedWorkloads, func(w *workload) bool {
@@ -66,36 +55,11 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	})
 }
 
-// unpublish tells the scalers (the autoscalers, which inform the edges) that a function no longer exists. Its
-// processes keep running, and it stays in removedWorkloads so that Status still lists them. f.mu must be
-// held.
+// unpublish tells the scalers (the autoscalers, which inform the edges) that a function no longer exists. It
+// stays in removedWorkloads so that Status still lists it. f.mu must be held.
 func (f *Fleet) unpublish(w *workload) {
-	w.removed = true
 	f.removedWorkloads = append(f.removedWorkloads, w)
 	delete(f.workloads, w.fn.Name)
 	f.sortedNames = slices.DeleteFunc(f.sortedNames, func(name string) bool { return name == w.fn.Name })
 	f.publisher.Delete(w.fn.Name)
-}
-
-// hasConnections reports whether any replica of the functions has an open connection.
-func (f *Fleet) hasConnections(workloads []*workload) bool {
-	var replicaPorts []int
-	f.mu.Lock()
-	if f.stopping { // the whole stack is stopping, and its edges have already finished their calls
-		workloads = nil
-	}
-	for _, w := range workloads {
-		for _, r := range w.activeReplicas() {
-			if r.status.Port > 0 && r.status.PID > 0 { // a function with a debugUrl has no PID and is not stopped
-				replicaPorts = append(replicaPorts, r.status.Port)
-			}
-		}
-	}
-	f.mu.Unlock()
-	for _, port := range replicaPorts {
-		if ports.HasConnections(port) {
-			return true
-		}
-	}
-	return false
 }

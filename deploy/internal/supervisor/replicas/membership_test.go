@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -45,13 +46,11 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 		callDone <- err
 	}()
 	<-callStarted
-	// Remove calls the callback after it has withdrawn the function from routing, and before it stops the
-	// replicas. Until they have exited, Status still lists the function beside the other one.
+	testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
+		return ports.HasConnections(fixture.state.Replicas[0].Port)
+	})
+	// Until the edges know of the removal, Status still lists the function beside the other one.
 	fixture.fleet.Remove([]string{fixture.functionName}, func() {
-		// Wait until the HTTP request sent above has connected to a replica of the removed function.
-		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
-			return fixture.fleet.hasConnections(fixture.fleet.removedWorkloads)
-		})
 		if _, workloads := fixture.fleet.Status(); len(workloads) != 2 {
 			t.Errorf("while a function leaves, the status has %d functions", len(workloads))
 		}

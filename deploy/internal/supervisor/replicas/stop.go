@@ -11,6 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// drainPollInterval is the pause between checks for open connections.
+const drainPollInterval = 25 * time.Millisecond
+
 // Restart replaces all replicas of a function, including those that are waiting after a crash.
 // New requests wait for the replacements. A sleeping function stays asleep.
 func (f *Fleet) Restart(name string) error {
@@ -57,8 +60,7 @@ func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 func (f *Fleet) Stop() {
 	f.mu.Lock()
 	f.stopping = true
-	// A workload is a function with its replicas. A removed one may still have running replicas.
-	all := slices.Concat(slices.Collect(maps.Values(f.workloads)), f.removedWorkloads)
+	all := slices.Collect(maps.Values(f.workloads))
 	f.mu.Unlock()
 	f.stopInOrder(all)
 	f.replicaGoroutines.Wait()
@@ -73,7 +75,15 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 		var stopping []*replica
 		f.mu.Lock()
 		for _, w := range batch {
+			if len(w.replicas) == 0 {
+				continue
+			}
 			for _, r := range w.activeReplicas() {
+				if !f.stopping { // otherwise the edges have already finished their calls
+					r.drainTimeout = max(wire.RemovalDrainTimeout-time.Since(w.leavingSince), wire.WatchDrainTimeout)
+					r.status.AwaitsDisconnect = true
+					r.status.Leaving = true
+				}
 				r.requestStop()
 			}
 			stopping = append(stopping, w.sortedReplicas()...)
@@ -104,6 +114,13 @@ func splitByDependents(workloads []*workload) (withoutDependents, withDependents
 	}
 	if len(withoutDependents) == 0 {
 		return withDependents, nil
+	}
+	// The others may use a TCP server, such as a database, without declaring that.
+	isTCPServer := func(w *workload) bool { return w.fn.Spec.TCPOnly }
+	if others := slices.DeleteFunc(slices.Clone(withoutDependents), isTCPServer); len(others) > 0 {
+		return others, slices.DeleteFunc(slices.Clone(workloads), func(w *workload) bool {
+			return slices.Contains(others, w)
+		})
 	}
 	return withoutDependents, withDependents
 }

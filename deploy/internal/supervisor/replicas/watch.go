@@ -24,7 +24,7 @@ func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
 // publish sends the whole state of a workload to the watching scalers, unless the workload was removed. f.mu
 // must be held.
 func (f *Fleet) publish(w *workload) {
-	if !w.removed {
+	if f.workloads[w.fn.Name] == w {
 		f.publisher.Publish(f.describeWorkload(w))
 		// Publish assigned a new revision to the workload; ScaleResponse only reads it back.
 		w.revision = f.publisher.ScaleResponse(w.fn.Name).Revision

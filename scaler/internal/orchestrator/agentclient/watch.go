@@ -256,6 +256,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	case src.State == wire.LocalStopping:
 		replica.Phase = orchestrator.TerminatingOrFailed
 		replica.AwaitsDisconnect = src.AwaitsDisconnect
+		replica.IsLeaving = src.Leaving
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
 	case src.State == wire.LocalBackoff || !hasAddress && src.State != wire.LocalReady:
