@@ -36,7 +36,7 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 	add("relay", nil)
 	add("restarted", nil)
 	add("paused", map[string]string{"NumberParallelRequestPerPodSync": "20"})
-	for _, name := range []string{"llm", "db"} {
+	for _, name := range []string{"llm", "db", "gpu"} {
 		group := map[string]string{"ExclusiveGroup": name, "ExclusiveMinStay": "1s", "ExclusiveMaxWait": "1s"}
 		add(name, group)
 		add(name+"-rival", group)
@@ -54,7 +54,19 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 	} {
 		cases.Go(func() { t.Run(c.stopped, func(t *testing.T) { c.run(t, stack.With(t), records) }) })
 	}
+	cases.Go(func() { t.Run("member calls member", func(t *testing.T) { checkCallBetweenMembers(t, stack.With(t)) }) })
 	cases.Wait()
+}
+
+// checkCallBetweenMembers expects that the holder is refused what only its own stop could bring about.
+func checkCallBetweenMembers(t *testing.T, c *cluster.Cluster) {
+	for _, called := range []string{"gpu", "gpu-ui"} {
+		path := strings.TrimPrefix(chainURL(c, "gpu-rival", called), c.URL(0))
+		status, body, err := c.Do(0, "GET", path, nil, nil)
+		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "Use /async-function/"+called) {
+			t.Errorf("%s: %d %s %v", called, status, body, err)
+		}
+	}
 }
 
 // chainURL returns a URL that calls the functions one from the other, through alternating edges.

@@ -198,6 +198,9 @@ func (h *Handler) acquire(
 	if lease, ok := wake.TryAcquire(info.Function); ok { // first, in case a drain begins just now
 		return lease, replica.WaitTimes{}, nil
 	}
+	if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
+		return nil, replica.WaitTimes{}, replica.ErrCallerHoldsGroup
+	}
 	if origin := nestedOrigin(r, info); origin != nil {
 		return h.Waker.AcquireNested(r.Context(), info.Function, origin, info.QuotaKey(), policy.maxWait)
 	}
@@ -213,7 +216,7 @@ func (h *Handler) handleNoReplica(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, policy waitPolicy, err error,
 ) {
 	isCrashLooping := errors.Is(err, replica.ErrCrashLoop)
-	isNotReady := isCrashLooping || errors.Is(err, replica.ErrWaitTimeout)
+	isNotReady := isCrashLooping || errors.Is(err, replica.ErrWaitTimeout) || errors.Is(err, replica.ErrCallerHoldsGroup)
 	if policy.respondAsync &&
 		(isNotReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
 		// The edge has applied the preference, so the function must not see it. Otherwise the function might
@@ -255,6 +258,10 @@ func (h *Handler) ServeAwaitReady(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, wait time.Duration,
 ) {
 	if len(info.Function.UsableReplicas()) == 0 {
+		if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
+			h.writeNoReplicaError(w, info, 0, replica.ErrCallerHoldsGroup)
+			return
+		}
 		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), wait)
 		if err == nil {
 			lease.End()

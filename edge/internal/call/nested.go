@@ -1,6 +1,7 @@
 package call
 
 import (
+	"context"
 	"maps"
 	"net/http"
 	"net/netip"
@@ -17,10 +18,24 @@ func nestedOrigin(r *http.Request, info *httpapi.RequestInfo) *replica.Function 
 	if !info.Function.TakesNested() || opensConnection(r) {
 		return nil
 	}
-	origin, byProcessGroup := info.Function.OriginsAt(info.Caller.Addr)
-	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	return findOrigin(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr)
+}
+
+// isFromGroupHolder reports whether f waits for its caller to stop, so that the caller could never get a response.
+func isFromGroupHolder(ctx context.Context, f *replica.Function, caller netip.Addr, remoteAddr string) bool {
+	if !f.AwaitsTurn() {
+		return false
+	}
+	origin := findOrigin(ctx, f, caller, remoteAddr)
+	return origin != nil && origin.Name() == f.GroupHolder() && !origin.HasSharedAddress()
+}
+
+// findOrigin returns the function that calls f over the connection from remoteAddr, or nil.
+func findOrigin(ctx context.Context, f *replica.Function, caller netip.Addr, remoteAddr string) *replica.Function {
+	origin, byProcessGroup := f.OriginsAt(caller)
+	peer, err := netip.ParseAddrPort(remoteAddr)
 	if err != nil || len(byProcessGroup) == 0 || !peer.Addr().IsLoopback() {
 		return origin
 	}
-	return byProcessGroup[sockowner.Find(r.Context(), peer, slices.Sorted(maps.Keys(byProcessGroup)))]
+	return byProcessGroup[sockowner.Find(ctx, peer, slices.Sorted(maps.Keys(byProcessGroup)))]
 }

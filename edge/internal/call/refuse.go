@@ -71,6 +71,11 @@ func (h *Handler) writeNoReplicaError(
 		if info.Caller.May(access.SeeFailures) {
 			p.Detail += f.Diagnosis()
 		}
+	case errors.Is(err, replica.ErrCallerHoldsGroup):
+		p.Title = "Caller holds the exclusive group"
+		p.Detail = f.Name() + " can respond only after the calling function has stopped, because that holds the " +
+			"exclusive group. Use /async-function/" + f.Name() + " without waiting for the result, or remove the caller's " +
+			"SlimFaas/ExclusiveGroup."
 	case isReadyWithConcurrencyLimit(f):
 		p = concurrencyLimitProblem(f)
 	case f.HasFullAcceptBacklog():
@@ -87,7 +92,8 @@ func (h *Handler) writeNoReplicaError(
 		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
 			" (" + timeoutSource + "). GET /explain/" + f.Name() + " shows what it is waiting for."
 		if holder := f.GroupHolderFor(info.Caller.May(access.SeeFailures)); holder != "" {
-			p.Detail += " It is waiting for its turn in an exclusive group, which " + holder + " holds."
+			p.Detail += " It is waiting for its turn in an exclusive group, which " + holder + " holds. If work " +
+				"that keeps the holder running waits for this call, a longer timeout does not help; make an async call instead."
 		}
 		if info.Caller.May(access.SeeFailures) { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()

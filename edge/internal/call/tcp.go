@@ -35,6 +35,9 @@ func (h *Handler) ServeTCP(
 	}
 	defer f.Load().BeginConnection()()
 	client := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr()
+	if isFromGroupHolder(ctx, f, client, conn.RemoteAddr().String()) {
+		return describeTCPError(replica.ErrCallerHoldsGroup, timeout)
+	}
 	f.NoteWakingCall(client)
 	lease, _, err := h.Waker.Acquire(ctx, f, caller, timeout)
 	if err != nil {
@@ -74,6 +77,8 @@ func describeTCPError(err error, timeout time.Duration) error {
 	case errors.Is(err, replica.ErrWaitTimeout):
 		remedy = "to wait longer than " + typed.FormatDuration(timeout) +
 			", raise DefaultSync.HttpTimeout of SlimFaas/Configuration"
+	case errors.Is(err, replica.ErrCallerHoldsGroup):
+		remedy = "functions that must run together cannot share a SlimFaas/ExclusiveGroup"
 	case errors.Is(err, replica.ErrForbiddenTarget):
 		remedy = "check the replica port in SlimFaas/Listen"
 	default:

@@ -1,6 +1,27 @@
 package replica
 
-import "github.com/slimfaas/slimfaas/shared/function"
+import (
+	"errors"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// ErrCallerHoldsGroup means that the function can take the call only after its caller has stopped.
+var ErrCallerHoldsGroup = errors.New("the caller holds the exclusive group that the function is waiting for")
+
+// AwaitsTurn reports whether the function takes no calls before its GroupHolder has stopped.
+func (f *Function) AwaitsTurn() bool {
+	if f.GroupHolder() == "" || f.PausedBy() != "" || f.TakesNested() {
+		return false
+	}
+	return len(f.PendingDependencies()) > 0 || (f.Record().GetWanted() == 0 && len(f.UsableReplicas()) == 0)
+}
+
+// HasSharedAddress reports whether other programs have the address of one of its replicas.
+func (f *Function) HasSharedAddress() bool {
+	return slices.ContainsFunc(f.Replicas(), func(r *Replica) bool { return r.hasSharedAddress })
+}
 
 // GroupHolder returns the member of an exclusive group that keeps the function, or one of its dependencies, from
 // running. It is empty if there is none.
