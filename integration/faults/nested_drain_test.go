@@ -1,6 +1,8 @@
 package faults
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -34,6 +36,7 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 		})
 	}
 	add("relay", nil)
+	add("front", nil)
 	add("restarted", nil)
 	add("paused", map[string]string{"NumberParallelRequestPerPodSync": "20"})
 	for _, name := range []string{"llm", "db", "gpu"} {
@@ -77,16 +80,18 @@ func chainURL(c *cluster.Cluster, functions ...string) (target string) {
 	return target
 }
 
-func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Records) {
-	get := func(target string) string {
-		request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, target, nil)
-		response, err := cluster.Client.Transport.RoundTrip(request) // without a timeout
-		if err != nil {
-			return err.Error()
-		}
-		defer response.Body.Close()
-		return response.Status
+func getStatus(ctx context.Context, target string) string {
+	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	response, err := cluster.Client.Transport.RoundTrip(request) // without a timeout
+	if err != nil {
+		return err.Error()
 	}
+	defer response.Body.Close()
+	return response.Status
+}
+
+func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Records) {
+	get := func(target string) string { return getStatus(t.Context(), target) }
 	first := n.chain[0]
 	if status := get(chainURL(c, n.chain...)); status != "200 OK" {
 		t.Fatalf("without a drain: %s", status)
@@ -115,18 +120,38 @@ func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Record
 		})
 	}
 
+	// This request is admitted during the drain, and comes back through another function after the first has ended.
+	lateGate := gate + "-late"
+	lateResult := make(chan string, 1)
+	lateURL := chainURL(c, first, "relay", first) + "&until=" + url.QueryEscape(lateGate)
+	go func() { lateResult <- get(c.URL(1) + "/function/front/?fetch=" + url.QueryEscape(lateURL)) }()
+	awaitRecord("the late request begins", first, func(r harness.Record) bool { return strings.Contains(r.URI, "-late") })
+
 	var steadyCallers sync.WaitGroup
 	t.Cleanup(steadyCallers.Wait)
 	for range 3 {
 		steadyCallers.Go(func() {
 			for t.Context().Err() == nil {
-				get(chainURL(c, "relay", first, first))
+				get(chainURL(c, "front", first, first))
+				get(chainURL(c, "front", first, "relay", first))
 			}
 		})
 	}
 	harness.Must(t, os.WriteFile(gate, nil, 0o600))
 	if status := harness.Receive(t, result); status != "200 OK" {
 		t.Errorf("the request in progress got %s", status)
+	}
+	c.Eventually(time.Minute, "other functions are held back", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		if status := getStatus(ctx, chainURL(c, "relay", first)); status == "200 OK" {
+			return errors.New(status)
+		}
+		return nil
+	})
+	harness.Must(t, os.WriteFile(lateGate, nil, 0o600))
+	if status := harness.Receive(t, lateResult); status != "200 OK" {
+		t.Errorf("the admitted request got %s", status)
 	}
 	awaitRecord("the replica stops", n.stopped, func(r harness.Record) bool { return r.Phase == "term" && r.PID == pid })
 }

@@ -217,6 +217,7 @@ var notLimits = map[string]string{
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
 	"It applies only while a replica is being stopped.": `
+		replica.MinHoldTime replica.holdFactor wake.releasePollInterval
 		replica.stopNoticePollInterval replica.stopNoticeTimeout tcprelay.closeHandshakeTimeout`,
 	"It applies only while the edge shuts down, or has run out of file descriptors.": `
 		EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout

@@ -201,8 +201,11 @@ func (h *Handler) acquire(
 	if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
 		return nil, replica.WaitTimes{}, replica.ErrCallerHoldsGroup
 	}
-	if origin := nestedOrigin(r, info); origin != nil {
-		return h.Waker.AcquireNested(r.Context(), info.Function, origin, info.QuotaKey(), policy.maxWait)
+	if info.Function.TakesNested() && !opensConnection(r) {
+		return h.Waker.AcquireNested(r.Context(), info.Function, wake.DrainCall{
+			Caller: info.QuotaKey(), Origin: nestedOrigin(r, info), CallTimeout: policy.callTimeout,
+			IgnoreCrashLoop: policy.hasPreferWait,
+		}, policy.maxWait)
 	}
 	if policy.hasPreferWait {
 		return h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), policy.maxWait)

@@ -32,7 +32,8 @@ type Lease struct {
 	*Replica
 	Function          *Function
 	countedCall       load.Call
-	connection        *Connection // nil unless TrackConnection watches the call
+	connection        *Connection  // nil unless TrackConnection watches the call
+	pace              *releasePace // nil unless it comes from TryLeaseReleased
 	slots             heldSlots
 	holdsDialPermit   bool // counted by the replica's dialLimiter
 	usesSecondaryPort bool // see UsePort

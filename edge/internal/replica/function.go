@@ -46,6 +46,8 @@ type Function struct {
 	// expiry. A late hint for one of them must be ignored, or the removed replica would get calls until the
 	// hint expires.
 	removedUntil map[string]time.Time
+	// releasePaces is keyed by origin, and lasts for one drain.
+	releasePaces map[*Function]*releasePace
 }
 
 // functionSnapshot is an immutable snapshot built from one record and the current hints.
@@ -313,6 +315,9 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	}
 	f.replicaStates = newStates
 	f.snapshot.Store(newSnapshot) // after removed replicas were made unusable; see DrainingReplicas
+	if !f.TakesNested() {
+		f.releasePaces = nil
+	}
 }
 
 // WokeWithin reports whether the function has usable replicas and all of them became usable within the

@@ -25,11 +25,6 @@ func (f *Function) TakesNested() bool {
 	return slices.ContainsFunc(f.Replicas(), (*Replica).takesNested)
 }
 
-// TakesNestedFrom reports whether the function takes nested calls from origin, which may be nil.
-func (f *Function) TakesNestedFrom(origin *Function) bool {
-	return origin != nil && slices.ContainsFunc(f.Replicas(), func(r *Replica) bool { return r.takesNestedFrom(origin) })
-}
-
 // TryLeaseNested leases a replica that takes nested calls from origin. It returns false if origin is nil, or no such
 // replica is available now.
 func (f *Function) TryLeaseNested(origin *Function) (*Lease, bool) {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 )
@@ -48,6 +49,9 @@ func (l *Lease) endCall() {
 		return
 	}
 	l.isAdmitted = false
+	if l.pace != nil {
+		l.pace.end(time.Now())
+	}
 	admitted := &l.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()

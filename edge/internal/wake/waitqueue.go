@@ -43,6 +43,7 @@ type waitRequest struct {
 	caller          quota.Caller      // the zero value has no per-caller limit
 	ignoreCrashLoop bool              // keep waiting even if the function is in a crash loop
 	origin          *replica.Function // see Waker.AcquireNested; may be nil
+	firstHold       time.Duration     // see replica.Function.ReleaseDueAt; zero if it waits for the end of a drain
 }
 
 // waiter is one pending request.
@@ -146,6 +147,9 @@ func (wq *waitQueue) run(ctx context.Context) {
 		if wq.startProbes(ctx, &probes) {
 			sleepFor = min(sleepFor, probeInterval)
 		}
+		if wq.function.ReleasesHeldCalls() {
+			sleepFor = min(sleepFor, releasePollInterval)
+		}
 		timer.Reset(sleepFor)
 		select {
 		case <-ctx.Done():
@@ -172,7 +176,7 @@ func (wq *waitQueue) grantLeases() {
 	if wq.function.PausedBy() != "" {
 		wq.explicitWakeDeadline = time.Time{}
 		wq.keepAwakeUntil = time.Time{}
-		wq.failWaiters(replica.ErrPaused, func(w *waiter) bool { return !wq.function.TakesNestedFrom(w.origin) })
+		wq.failWaiters(replica.ErrPaused, func(w *waiter) bool { return !w.mayPassPause(wq.function) })
 		return
 	}
 	grantedCount := 0
@@ -189,20 +193,6 @@ func (wq *waitQueue) grantLeases() {
 	if wq.function.InCrashLoop(time.Now()) {
 		wq.failWaiters(replica.ErrCrashLoop, func(w *waiter) bool { return !w.ignoreCrashLoop })
 	}
-}
-
-// grantNestedLeases lets nested calls pass the requests that wait for the end of a drain. wq.mu must be held.
-func (wq *waitQueue) grantNestedLeases() {
-	if !wq.function.TakesNested() {
-		return
-	}
-	wq.waiters = slices.DeleteFunc(wq.waiters, func(w *waiter) bool {
-		lease, ok := wq.function.TryLeaseNested(w.origin)
-		if ok {
-			w.result <- waitResult{lease: lease, waitTimes: wq.splitWaitTime(w)}
-		}
-		return ok
-	})
 }
 
 // failWaiters removes the matching waiters and sends them err. wq.mu must be held.

@@ -152,17 +152,6 @@ func (w *Waker) AcquireDespiteCrashLoop(
 	return w.acquire(ctx, f, waitRequest{caller: caller, ignoreCrashLoop: true}, timeout)
 }
 
-// AcquireNested is like Acquire for a call from the function origin. It also leases a replica that takes only nested
-// calls, ahead of the pending requests.
-func (w *Waker) AcquireNested(
-	ctx context.Context, f, origin *replica.Function, caller quota.Caller, timeout time.Duration,
-) (*replica.Lease, replica.WaitTimes, error) {
-	if lease, ok := f.TryLeaseNested(origin); ok {
-		return lease, replica.WaitTimes{}, nil
-	}
-	return w.acquire(ctx, f, waitRequest{caller: caller, origin: origin}, timeout)
-}
-
 // TryAcquire leases a replica only if that is possible without waiting. It does not wake the function.
 func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	if f.Load().Pending() > 0 {
@@ -181,7 +170,7 @@ func (w *Waker) acquire(
 	if f.Record().GetDeleted() {
 		return nil, replica.WaitTimes{}, replica.ErrFunctionRemoved
 	}
-	if f.PausedBy() != "" && !f.TakesNestedFrom(request.origin) {
+	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
 	configErrors := f.Record().GetProblems()

@@ -53,6 +53,7 @@ func (t *leaderTerm) advanceDrain(
 		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Limits: t.drainLimits(reason, st.operatorTimeout), LimitsStartAt: st.limitsStartAt(reason),
 		MeanCallDuration: meanCallDuration, HasSessions: f.Spec.SessionAffinity != "",
+		HasUnansweredRequests: st.decisionInput.HasUnansweredRequests(),
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
@@ -153,6 +154,14 @@ func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire
 		}
 	}
 	return byReplica
+}
+
+// releasesHeldCalls reports whether the replicas that take nested calls also take others that have waited for a while.
+func (st *functionState) releasesHeldCalls() bool {
+	if st.drain != nil {
+		return st.drain.ReleasesHeldCalls
+	}
+	return st.turn.NestedCalls != wire.NestedCalls_NESTED_CALLS_UNSPECIFIED && st.decisionInput.HasUnansweredRequests()
 }
 
 // takesNestedForAgent reports whether the agent is draining the replica by itself, and nested calls may reach it.

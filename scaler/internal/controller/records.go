@@ -25,6 +25,7 @@ type recordInputs struct {
 	closures          map[drain.Victim]drain.Closure
 	keepsSessions     map[drain.Victim]bool
 	nestedCalls       map[drain.Victim]wire.NestedCalls
+	releasesHeldCalls bool
 	operatorStop      *wire.OperatorStop
 	promptWakes       int
 	stopNotices       map[drain.Victim]string
@@ -80,7 +81,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
 		keepsSessions: keepsSessions, promptWakes: st.promptWakes,
-		nestedCalls: st.nestedCalls(f), operatorStop: st.operatorStop(),
+		nestedCalls: st.nestedCalls(f), operatorStop: st.operatorStop(), releasesHeldCalls: st.releasesHeldCalls(),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -93,6 +94,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
 		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) && st.lastPublished.promptWakes == inputs.promptWakes &&
 		maps.Equal(st.lastPublished.nestedCalls, inputs.nestedCalls) &&
+		st.lastPublished.releasesHeldCalls == inputs.releasesHeldCalls &&
 		proto.Equal(st.lastPublished.operatorStop, inputs.operatorStop) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
@@ -126,6 +128,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.OperatorStop = inputs.operatorStop
+	newRecord.ReleasesHeldCalls = inputs.releasesHeldCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.GroupHolder = inputs.groupHolder
 	newRecord.WakeLoop = uint32(inputs.promptWakes)

@@ -364,6 +364,11 @@ func (f *Function) RunningRequests() int {
 	return max(f.OpenCalls.InFlight-f.OpenCalls.Standing, 0) + attempts + int(f.AsyncCalls.OwedCallbacks())
 }
 
+// HasUnansweredRequests reports whether one of the RunningRequests has not begun to stream its response.
+func (f *Function) HasUnansweredRequests() bool {
+	return f.RunningRequests() > max(f.OpenCalls.Streams-f.OpenCalls.Standing, 0)
+}
+
 // hasWaitingWork reports whether calls, a trigger, an operator or a wake request after wokenAfter ask f to run.
 func (ev *Evaluator) hasWaitingWork(f *Function, wokenAfter time.Time) bool {
 	_, triggerReplicas := f.HighestTriggerDemand()

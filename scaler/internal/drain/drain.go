@@ -74,6 +74,8 @@ type Drain struct {
 	// NestedCalls has the victims that still take nested calls. It is published with them.
 	NestedCalls   map[Victim]wire.NestedCalls
 	nestedEndedAt map[Victim]time.Time
+	// ReleasesHeldCalls is true if those victims also take the other calls that have waited for a while.
+	ReleasesHeldCalls bool
 	// lastAdmissionAt is until when each victim took requests of its sessions, or calls of all functions.
 	lastAdmissionAt map[Victim]time.Time
 	// Cuts lists the work that this step has decided to end.
@@ -111,6 +113,8 @@ type Input struct {
 	NeedsIdleCheck bool
 	// AwaitsCallbacks is true if async calls that await their callback count as open calls on every victim.
 	AwaitsCallbacks bool
+	// HasUnansweredRequests is true if a request in progress has no response header yet.
+	HasUnansweredRequests bool
 	// HasSessions is true if the function has session affinity.
 	HasSessions bool
 	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.

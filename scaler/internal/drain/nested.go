@@ -18,11 +18,12 @@ func (d *Drain) updateNested(previous *Drain, in Input) {
 		d.nestedEndedAt[victim] = previous.nestedEndedAt[victim]
 		if callers := d.nestedCallsFor(victim, before, in); callers != wire.NestedCalls_NESTED_CALLS_UNSPECIFIED {
 			d.NestedCalls[victim] = callers
+			d.ReleasesHeldCalls = d.ReleasesHeldCalls || d.mayReleaseHeldCalls(victim, in)
 		} else if previous.takesNested(victim) {
 			d.nestedEndedAt[victim] = in.Now
 			haveEnded = true
 		}
-		if previous.NestedCalls[victim] == wire.NestedCalls_NESTED_CALLS_FROM_ALL {
+		if previous.NestedCalls[victim] == wire.NestedCalls_NESTED_CALLS_FROM_ALL || previous.ReleasesHeldCalls {
 			d.lastAdmissionAt[victim] = in.Now
 		}
 	}
@@ -54,6 +55,16 @@ func (d *Drain) nestedCallsFor(victim Victim, before wire.NestedCalls, in Input)
 		}
 	}
 	return callers
+}
+
+// mayReleaseHeldCalls reports whether a request may be waiting for a call that is not recognized as nested. Most such
+// calls are new ones, which are better off waiting than being cut, so they must have half of a fixed limit left.
+func (d *Drain) mayReleaseHeldCalls(victim Victim, in Input) bool {
+	limit := in.Limits.Requests
+	if in.Limits.Admitted == 0 {
+		limit.Timeout /= 2
+	}
+	return in.HasUnansweredRequests && !d.isOverdue(victim, limit, in)
 }
 
 func (d *Drain) takesNested(victim Victim) bool {

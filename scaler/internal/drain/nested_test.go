@@ -53,3 +53,25 @@ func TestEndlessNestedCallsEndAtAnExplicitTimeout(t *testing.T) {
 		edgesReport(v, 0, 0).edgeAdmits(v, 1).rereadEdgeList().step(drain.Stop, "", v)
 	nestedScript(t, drain.Pause, drain.Timeouts{Operator: new(time.Duration)}).expectNested(fromNobody)
 }
+
+func TestHeldCallsAreReleasedOnlyIfThatMayHelp(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	for _, c := range []struct {
+		isUnanswered, isExplicit bool
+		elapsed                  time.Duration
+		want                     bool
+	}{
+		{true, false, 59 * time.Second, true},
+		{false, false, time.Second, false},
+		{true, true, 29 * time.Second, true},
+		{true, true, 30 * time.Second, false},
+	} {
+		s := nestedScript(t, drain.Pause, drain.Timeouts{Manual: time.Minute, ManualIsExplicit: c.isExplicit})
+		s.in.HasUnansweredRequests = c.isUnanswered
+		s.edgesReport(v, 1, 0).advanceClock(c.elapsed).step(drain.Wait, "1 open", v)
+		if s.drain.ReleasesHeldCalls != c.want {
+			t.Errorf("%+v: got %t", c, !c.want)
+		}
+	}
+}
