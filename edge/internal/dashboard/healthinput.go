@@ -61,7 +61,7 @@ func functionHealthInput(
 		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
 		DeadLetters: asyncCalls.deadLetters, StartTimedOut: replica.IsStartTimeoutDetail(history.CrashDetail),
-		GroupHolder: f.GroupHolder(), IsDraining: len(f.DrainingReplicas()) > 0,
+		GroupHolder: f.GroupHolder(), IsDraining: len(f.DrainingReplicas()) > 0, LongestDrain: f.LongestDrain(),
 	}
 	if reasons := notReadyReasons(record); len(reasons) > 0 {
 		input.NotReadyReason = reasons[0]

@@ -26,3 +26,17 @@ func TestWaitForDrainIsStuckOnlyAfterTenMinutes(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitWithinALongerDrainTimeoutIsNotStuck(t *testing.T) {
+	t.Parallel()
+	since := time.Unix(1e9, 0)
+	for _, f := range []*Function{{Name: "own", IsDraining: true}, {Name: "holder's", GroupHolder: "llm"}} {
+		f.OldestAsyncDueAt = since
+		f.LongestDrain = time.Hour
+		for waited, want := range map[time.Duration]bool{59 * time.Minute: false, 61 * time.Minute: true} {
+			if _, found := checkStuckCalls(f, since.Add(waited)); found != want {
+				t.Errorf("%s drain after %s: stuck is %t", f.Name, waited, found)
+			}
+		}
+	}
+}

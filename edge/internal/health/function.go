@@ -39,6 +39,8 @@ type Function struct {
 	ReadySince       time.Time
 	StartWasObserved bool // if false, the function may have been ready long before ReadySince
 	IsDraining       bool // at least one replica is draining
+	// LongestDrain is the limit of the drain that calls wait for, or zero. They are not stuck before it has passed.
+	LongestDrain time.Duration
 
 	RecentCalls RecentCalls
 
@@ -180,26 +182,28 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 
 // checkLongWaitForTurn replaces checkStuckCalls for a function whose calls are meant to wait for a while.
 func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
-	if !f.hasStalledFor(turnStallThreshold, now) {
+	threshold := max(turnStallThreshold, f.LongestDrain)
+	if !f.hasStalledFor(threshold, now) {
 		return Issue{}, false
 	}
 	return Issue{
 		Kind: CallsStuck, Severity: Warning, Text: "Calls to " + f.Name + " are stuck.",
 		Reason: fmt.Sprintf("They have waited more than %s for their turn in an exclusive group, which %s holds.",
-			formatDuration(turnStallThreshold), f.GroupHolder),
+			formatDuration(threshold), f.GroupHolder),
 		Remedy: fmt.Sprintf("Run `slimfaas explain %s` to see why it keeps running.", f.GroupHolder),
 	}, true
 }
 
 // checkLongWaitForDrain replaces checkStuckCalls while new calls wait for the last replicas to finish their work.
 func checkLongWaitForDrain(f *Function, now time.Time) (Issue, bool) {
-	if !f.hasStalledFor(drainStallThreshold, now) {
+	threshold := max(drainStallThreshold, f.LongestDrain)
+	if !f.hasStalledFor(threshold, now) {
 		return Issue{}, false
 	}
 	return Issue{
 		Kind: CallsStuck, Severity: Warning, Text: "Calls to " + f.Name + " are stuck.",
 		Reason: fmt.Sprintf("They have waited more than %s, and its replicas are still draining.",
-			formatDuration(drainStallThreshold)),
+			formatDuration(threshold)),
 		Remedy: fmt.Sprintf("Run `slimfaas explain %s` to see what the drain is waiting for.", f.Name),
 	}, true
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -37,4 +38,14 @@ func (f *Function) GroupHolderFor(isInternalCaller bool) string {
 		return name
 	}
 	return "another function"
+}
+
+// LongestDrain returns the limit of the drain that calls wait for, which is the function's own or its GroupHolder's.
+// It is zero if there is none.
+func (f *Function) LongestDrain() time.Duration {
+	ms := f.Record().GetLongestDrainMs()
+	if holder, ok := f.set.Get(f.GroupHolder()); ok {
+		ms = max(ms, holder.Record().GetLongestDrainMs())
+	}
+	return time.Duration(ms) * time.Millisecond
 }

@@ -177,6 +177,9 @@ func TestNewLeaderContinuesRestartAndPauseWithTheirTimeout(t *testing.T) {
 				fx.edges[0].addCalls("f", "f-0", 1)
 				fx.restartOrPause(command, new(time.Minute))
 				fx.sleep(20 * time.Second)
+				if got := fx.lastRecord("f").GetLongestDrainMs(); got != 60_000 {
+					t.Errorf("%s: the edges are told of a limit of %d ms", command, got)
+				}
 			})
 			fx.peerDigests = []*wire.TableDigest{{Version: fx.lastRecord("f").GetVersion()}}
 			fx.resetScaler()

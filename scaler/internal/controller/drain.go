@@ -54,7 +54,7 @@ func (t *leaderTerm) advanceDrain(
 		Limits: t.drainLimits(reason, st.operatorTimeout), LimitsStartAt: st.limitsStartAt(reason),
 		MeanCallDuration: meanCallDuration, HasSessions: f.Spec.SessionAffinity != "",
 		HasUnansweredRequests: st.decisionInput.HasUnansweredRequests(),
-		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
+		LiveEdges:             t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
 		t.counters.cancelledDrains.Add(1)
@@ -168,6 +168,15 @@ func (st *functionState) releasesHeldCalls() bool {
 func takesNestedForAgent(r orchestrator.Replica) bool {
 	return r.AwaitsDisconnect && r.WasReady &&
 		drain.LimitsFor(drain.AgentReason(r.IsLeaving), drain.Timeouts{}).AdmitsNested
+}
+
+// longestDrain returns how long requests may delay the function's stop. It is zero without a stop or a limit.
+func (t *leaderTerm) longestDrain(st *functionState) time.Duration {
+	if st.drain == nil && !st.turn.Yields() {
+		return 0
+	}
+	limits := t.drainLimits(st.drainReason(), st.operatorTimeout)
+	return limits.Requests.Timeout + limits.Admitted
 }
 
 // drainDeadline returns when the function's drain next stops waiting for something. It returns the zero time if

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -26,6 +27,7 @@ type recordInputs struct {
 	keepsSessions     map[drain.Victim]bool
 	nestedCalls       map[drain.Victim]wire.NestedCalls
 	releasesHeldCalls bool
+	longestDrain      time.Duration
 	operatorStop      *wire.OperatorStop
 	promptWakes       int
 	stopNotices       map[drain.Victim]string
@@ -80,7 +82,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
-		keepsSessions: keepsSessions, promptWakes: st.promptWakes,
+		keepsSessions: keepsSessions, promptWakes: st.promptWakes, longestDrain: t.longestDrain(st),
 		nestedCalls: st.nestedCalls(f), operatorStop: st.operatorStop(), releasesHeldCalls: st.releasesHeldCalls(),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
@@ -95,6 +97,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) && st.lastPublished.promptWakes == inputs.promptWakes &&
 		maps.Equal(st.lastPublished.nestedCalls, inputs.nestedCalls) &&
 		st.lastPublished.releasesHeldCalls == inputs.releasesHeldCalls &&
+		st.lastPublished.longestDrain == inputs.longestDrain &&
 		proto.Equal(st.lastPublished.operatorStop, inputs.operatorStop) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
@@ -129,6 +132,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.OperatorStop = inputs.operatorStop
 	newRecord.ReleasesHeldCalls = inputs.releasesHeldCalls
+	newRecord.LongestDrainMs = uint64(inputs.longestDrain.Milliseconds())
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.GroupHolder = inputs.groupHolder
 	newRecord.WakeLoop = uint32(inputs.promptWakes)
