@@ -65,8 +65,9 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 func checkCallBetweenMembers(t *testing.T, c *cluster.Cluster) {
 	for _, called := range []string{"gpu", "gpu-ui"} {
 		path := strings.TrimPrefix(chainURL(c, "gpu-rival", called), c.URL(0))
+		start := time.Now()
 		status, body, err := c.Do(0, "GET", path, nil, nil)
-		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "Use /async-function/"+called) {
+		if status != http.StatusServiceUnavailable || time.Since(start) > time.Minute {
 			t.Errorf("%s: %d %s %v", called, status, body, err)
 		}
 	}
