@@ -40,6 +40,7 @@ func TestStreams(t *testing.T) {
 	records, subscribers := harness.NewRecords(t), map[string]*subscriber{}
 	functions := []harness.Function{
 		{Name: "sleeper", Annotations: map[string]string{"SubscribeStream": "delivery", "ReplicasMin": "0"}},
+		{Name: "joiner", Annotations: map[string]string{"SubscribeStream": "backlog,keyed"}},
 	}
 	for name, annotations := range map[string]map[string]string{
 		"billing":  {"SubscribeStream": "orders,large,credentials,Private:audit"},
@@ -47,12 +48,14 @@ func TestStreams(t *testing.T) {
 		"flaky": {
 			"SubscribeStream": "delivery,failures", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[0,0]}}`,
 		},
-		"patient": {"SubscribeStream": "callbacks,Private:private-callbacks,Private:disputed"},
-		"short":   {"SubscribeStream": "short,Public:disputed", "StreamMaxLength": "3"},
-		"late":    {},
-		"typo":    {"SubscribeStream": "mistyped", "StreamMaxAge": "tomorrow"},
-		"hidden":  {"DefaultVisibility": "Private"},
-		"guarded": {"PathsStartWithVisibility": "Private:/admin"},
+		"patient":  {"SubscribeStream": "callbacks,Private:private-callbacks,Private:disputed"},
+		"short":    {"SubscribeStream": "short,Public:disputed", "StreamMaxLength": "3"},
+		"owner":    {"SubscribeStream": "Private:backlog"},
+		"retrying": {"SubscribeStream": "window", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[600]}}`},
+		"late":     {},
+		"typo":     {"SubscribeStream": "mistyped", "StreamMaxAge": "tomorrow"},
+		"hidden":   {"DefaultVisibility": "Private"},
+		"guarded":  {"PathsStartWithVisibility": "Private:/admin"},
 	} {
 		subscribers[name] = startSubscriber(t, name)
 		annotations["ReplicasMin"] = "1"
@@ -66,6 +69,7 @@ func TestStreams(t *testing.T) {
 	for _, pair := range []string{
 		"orders/billing", "orders/shipping", "large/billing", "credentials/billing", "audit/billing", "delivery/sleeper",
 		"delivery/flaky", "failures/flaky", "callbacks/patient", "private-callbacks/patient", "short/short",
+		"backlog/joiner", "keyed/joiner", "window/retrying",
 	} {
 		stream, function, _ := strings.Cut(pair, "/")
 		s.awaitSubscription(stream, function, func(sub streams.Subscription) bool { return sub.Active })
@@ -82,6 +86,7 @@ func TestStreams(t *testing.T) {
 		{"large bodies", testLargeMessages}, {"subscribe and replay", testSubscribeAndReplay},
 		{"invalid input", testInvalidStreamInput}, {"explain", testStreamExplanations}, {"access", testStreamAccess},
 		{"namespaces", testStreamNamespaces}, {"credentials", testStreamCredentials}, {"flood", testStreamFlood},
+		{"idempotency", testStreamIdempotency}, {"backlog", testStreamBacklog}, {"full window", testFullStreamWindow},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s := s

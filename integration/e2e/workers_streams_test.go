@@ -175,6 +175,13 @@ func testWorkerStreamConflicts(w streamWorkers) {
 	}
 	config, _ := w.newWorker("invalid", "a b", "Public")
 	w.ExpectRejection(config, "a name in subscribeStreams")
+
+	// A name without a visibility joins a private stream.
+	config, calls := w.newWorker("conflict-joiner", "conflict-Private", "")
+	config.Configuration = `{"subscribeStreams":["conflict-Private"]}`
+	w.StartWorker(config)
+	w.publish("conflict-Private", nil, nil)
+	harness.Receive(w.T, calls)
 }
 
 func testWorkerStreamLargeMessages(w streamWorkers) {

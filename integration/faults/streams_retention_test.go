@@ -114,8 +114,8 @@ func TestStreamRetention(t *testing.T) {
 	c.WaitForAgreement(harness.StreamTimeout)
 }
 
-// TestStreamCapacity publishes far more than QUEUE_STREAM_BYTES to one stream. A stream without subscribers loses its
-// messages first, then the largest stream does, and a publisher that outruns its subscriber gets 429. A small stream
+// TestStreamCapacity publishes far more than QUEUE_STREAM_BYTES to one stream. Processed messages go first, then
+// those without subscribers, and a publisher that outruns its subscriber gets 429. A small stream
 // and async calls are unaffected.
 func TestStreamCapacity(t *testing.T) {
 	harness.LimitedParallel(t)
@@ -136,11 +136,14 @@ func TestStreamCapacity(t *testing.T) {
 
 	for published := uint64(1); published <= 3*capacity/2/messageSize; published++ {
 		large.PublishMany(1, messageSize)
+		if published%20 == 0 {
+			large.WaitForAcknowledged("flooder", published)
+		}
 		retained := large.Metadata().RetainedMessageCount
 		if retained*messageSize > capacity {
 			t.Fatalf("the stream retains %d messages of %d bytes", retained, messageSize)
 		}
-		if retained < published && (retained*messageSize < capacity/2 || unsubscribed.Metadata().RetainedMessageCount > 0) {
+		if retained < published && (retained*messageSize < capacity/2 || unsubscribed.Metadata().RetainedMessageCount < 10) {
 			t.Fatalf("a subscribed stream has only %d of %d messages, and one without subscribers has %+v",
 				retained, published, unsubscribed.Metadata())
 		}
@@ -172,7 +175,7 @@ func TestStreamCapacity(t *testing.T) {
 	team.Deliveries().Processed("small").ExpectRangeOnce(t, "team", 1, smallCount+1)
 	last := large.Latest()
 	lost := large.WaitForAcknowledged("flooder", last).RetentionGapCount
-	if got := uint64(len(flooder.Deliveries().Processed("large").CountBySequence())); got > last || got+lost < last {
+	if got := uint64(len(flooder.Deliveries().Processed("large").CountBySequence())); got != last || lost > 0 {
 		t.Errorf("of %d messages, %d were delivered and %d are counted as lost", last, got, lost)
 	}
 	for function, subscriber := range map[string]*harness.Subscriber{"team": team, "flooder": flooder} {

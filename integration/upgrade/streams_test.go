@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // mixedStack is a stack of our programs in which chosen processes run those of the base commit.
@@ -337,4 +338,44 @@ func getAsExternalCaller(t *testing.T, url string) int {
 	harness.Must(t, err)
 	defer resp.Body.Close()
 	return resp.StatusCode
+}
+
+// While a queue node is too old for the idempotency keys of messages, they are stored with a warning, whichever node
+// leads, and all nodes evict the same ones.
+func TestMessageKeysWaitForUpgrade(t *testing.T) {
+	subscriber := &harness.Subscriber{}
+	m := startWithoutFeature(t, "idempotent publishing", wire.PublishKeyOverQuota, cluster.Options{
+		Env:       []string{"QUEUE_STREAM_BYTES=100000"},
+		Functions: harness.NewRecords(t).FunctionsYAML(subscriber.Function(t, "work", "SubscribeStream", "orders")),
+	}, "queue-0")
+	baseQueue, err := os.ReadFile(filepath.Join(m.baseBinDir, "queue"))
+	harness.Must(t, err)
+	if !strings.Contains(string(baseQueue), `env:"STREAM_BYTES"`) {
+		t.Skip("the base commit has no streams")
+	}
+	orders := harness.StreamClient{T: t, Cluster: m.Cluster, Stream: "orders"}
+	orders.WaitForSubscribers("work")
+	expectHeader := func(name, text string) {
+		t.Helper()
+		m.Eventually(harness.StreamTimeout, name+" says "+text, func() error {
+			status, header, body, err := m.Send(0, http.MethodPost, "/publish-stream/orders",
+				http.Header{"Idempotency-Key": {"k"}}, nil)
+			if err == nil && !strings.Contains(header.Get(name), text) {
+				err = fmt.Errorf("the headers are %v", header)
+			}
+			return harness.CheckStatus(status, http.StatusAccepted, body, err)
+		})
+		harness.StreamClient{T: t, Cluster: m.Cluster, Stream: "unsubscribed"}.PublishMany(5, 10_000)
+		orders.PublishMany(15, 10_000)
+		orders.WaitForAcknowledged("work", orders.Latest())
+		m.WaitForAgreement(harness.StreamTimeout)
+	}
+	for _, leader := range []string{"queue-0", "queue-1"} {
+		if harness.WaitForHealthyQueue(m.Cluster, time.Minute).GetLeader() != leader {
+			harness.NewQueueAdmin(t, m.Cluster).MustRun("transfer", "--to", leader)
+		}
+		expectHeader("Warning", "older release")
+	}
+	m.upgrade("queue-0")
+	expectHeader("SlimFaas-Duplicate", "true")
 }

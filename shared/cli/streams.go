@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -108,8 +110,8 @@ func (e *Edge) unknownStreamError(ctx context.Context, name string) error {
 // printStreams prints one row for each subscription, followed by notes about those that need attention.
 func printStreams(c *cobra.Command, list []streams.Stream) error {
 	rows := [][]string{{"STREAM", "VISIBILITY", "MESSAGES", "SUBSCRIBER", "LAG", "FAILED", "EXPIRED"}}
-	var refusals []string
-	hasFailed, hasExpired := false, false
+	var notes []string
+	hasFailed := false
 	for i := range list {
 		stream := &list[i]
 		row := []string{stream.Name, stream.Visibility, fmt.Sprint(stream.RetainedMessageCount)}
@@ -120,23 +122,19 @@ func printStreams(c *cobra.Command, list []streams.Stream) error {
 			rows = append(rows, slices.Concat(row, []string{
 				s.Function, fmt.Sprint(s.Lag), fmt.Sprint(s.FailedCount), fmt.Sprint(s.RetentionGapCount),
 			}))
-			hasFailed, hasExpired = hasFailed || s.FailedCount > 0, hasExpired || s.RetentionGapCount > 0
+			hasFailed = hasFailed || s.FailedCount > 0
+			notes = append(notes, describeLosses(stream.Name, &s)...)
 		}
 		for _, refusal := range stream.Refused {
-			refusals = append(refusals,
+			notes = append(notes,
 				printable.Escape(fmt.Sprintf("%s is not subscribed to %s: %s", refusal.Function, stream.Name, refusal.Reason)))
 		}
 	}
 	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	notes := refusals
 	if hasFailed {
 		notes = append(notes, fmt.Sprintf("Run `%s dead-letters ls` to see why messages failed.", c.Root().Name()))
-	}
-	if hasExpired {
-		notes = append(notes, fmt.Sprintf("Expired messages cannot be delivered. To keep messages longer, raise %s or %s.",
-			function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength))
 	}
 	if len(notes) > 0 {
 		fmt.Fprintln(c.ErrOrStderr())
@@ -147,13 +145,30 @@ func printStreams(c *cobra.Command, list []streams.Stream) error {
 	return nil
 }
 
+// describeLosses returns a note for each limit to which a subscriber has lost messages.
+func describeLosses(stream string, s *streams.Subscription) (notes []string) {
+	add := func(count uint64, noun, limit string) {
+		if count > 0 {
+			notes = append(notes, printable.Escape(fmt.Sprintf("%s lost %s of %s. To keep more, raise %s.",
+				s.Function, pluralize(count, noun), stream, limit)))
+		}
+	}
+	add(s.ExpiredByAgeCount, "message", function.AnnotationStreamMaxAge)
+	add(s.ExpiredByLengthCount, "message", function.AnnotationStreamMaxLength)
+	add(s.EvictedCount, "dead letter", "QUEUE_STREAM_BYTES, and check the queue's free disk space")
+	// Older releases recorded no cause.
+	add(s.RetentionGapCount-s.ExpiredByAgeCount-s.ExpiredByLengthCount-s.EvictedCount, "message",
+		function.AnnotationStreamMaxAge+", "+function.AnnotationStreamMaxLength+" or QUEUE_STREAM_BYTES")
+	return notes
+}
+
 func (cs commandSet) replayStreamCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "replay STREAM FUNCTION --from WHEN",
 		Short: "Deliver stored messages to a subscriber again",
 		Long: `Move a function's subscription to another point in a stream. The function then gets every stored message
 from that point on, including those that it has already processed. If it has not yet processed messages
-before that point, it skips them. Other subscribers are not affected.`,
+before that point, they are dropped, and the command prints how many. Other subscribers are not affected.`,
 		Example: `  slimfaas streams replay orders billing --from 24h
   slimfaas streams replay orders billing --from 2026-12-24T18:00:00Z
   slimfaas streams replay orders billing --from earliest`,
@@ -162,6 +177,7 @@ before that point, it skips them. Other subscribers are not affected.`,
 	}
 	from := c.Flags().String("from", "",
 		"`when` to start: a duration ago such as 24h or 7d, an RFC 3339 time, a message ID, or earliest")
+	dryRun := c.Flags().Bool("dry-run", false, "print what would be replayed and dropped, and change nothing")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *from == "" {
@@ -173,24 +189,50 @@ before that point, it skips them. Other subscribers are not affected.`,
 		path := streamPath(args[0]) + "/functions/" + url.PathEscape(args[1]) + "/replay?from=" + url.QueryEscape(*from)
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var subscription streams.Subscription
-			err := e.DoJSON(ctx, http.MethodPost, path, nil, &subscription)
+			method := http.MethodPost
+			otherCause := e.operatorOnlyError()
+			if *dryRun {
+				method = http.MethodGet // an older release would ignore a parameter, and replay
+				otherCause = errors.New("the edge runs an older release, which does not support --dry-run; nothing was changed")
+			}
+			err := e.DoJSON(ctx, method, path, nil, &subscription)
 			switch {
 			case isNotFound(err):
-				return e.explainStreamNotFound(ctx, args[0], args[1])
+				return cmp.Or(e.checkSubscribed(ctx, args[0], args[1]), otherCause)
 			case err != nil:
 				return err
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), subscription)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "replaying %s of %s to %s\n", pluralize(subscription.Lag, "message"), args[0], args[1])
+			verb := "replaying"
+			if *dryRun {
+				verb = "would replay"
+			}
+			fmt.Fprintf(c.OutOrStdout(), "%s %s of %s to %s\n", verb, pluralize(subscription.Lag, "message"), args[0], args[1])
+			if subscription.DroppedCount != nil {
+				printDropped(c, *subscription.DroppedCount, args[1], *dryRun)
+			}
 			return nil
 		})
 	}
 	return c
 }
 
-// explainStreamNotFound explains a 404 for a change to a stream, or to a subscription if subscriber is not empty.
-func (e *Edge) explainStreamNotFound(ctx context.Context, stream, subscriber string) error {
+// printDropped prints how many unprocessed messages a subscriber loses. subscriber is empty if the stream has none.
+func printDropped(c *cobra.Command, count uint64, subscriber string, isDryRun bool) {
+	line := "dropped "
+	if isDryRun {
+		line = "would drop "
+	}
+	line += pluralize(count, "unprocessed message")
+	if subscriber != "" {
+		line += " for " + printable.Escape(subscriber)
+	}
+	fmt.Fprintln(c.OutOrStdout(), line)
+}
+
+// checkSubscribed returns an error unless the stream exists and has this subscriber.
+func (e *Edge) checkSubscribed(ctx context.Context, stream, subscriber string) error {
 	list, err := e.listStreams(ctx, []string{stream})
 	if err != nil {
 		return err
@@ -198,38 +240,57 @@ func (e *Edge) explainStreamNotFound(ctx context.Context, stream, subscriber str
 	isSubscribed := slices.ContainsFunc(list[0].Functions, func(s streams.Subscription) bool {
 		return s.Function == subscriber
 	})
-	if subscriber != "" && !isSubscribed {
+	if !isSubscribed {
 		return fmt.Errorf("%q is not subscribed to %s; `slimfaas streams ls %[2]s` lists the subscribers", subscriber, stream)
 	}
-	return e.operatorOnlyError()
+	return nil
 }
 
 func (cs commandSet) deleteStreamCommand() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:   "rm STREAM",
 		Short: "Delete a stream and its messages",
-		Long: `Delete a stream and its messages, including those that have not been delivered.
+		Long: `Delete a stream and its messages, and print how many of them each subscriber had not processed.
 
 If functions still subscribe to the stream, it is created again, empty and with their visibility.`,
 		Example:           "  slimfaas streams rm orders",
 		Args:              ArgsBetween(1, 1, "missing stream name; `slimfaas streams` lists the streams"),
 		ValidArgsFunction: cs.completeStreamNames,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := checkStreamName(args); err != nil {
-				return err
-			}
-			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				err := e.DoJSON(ctx, http.MethodDelete, streamPath(args[0]), nil, nil)
-				if isNotFound(err) {
-					return e.explainStreamNotFound(ctx, args[0], "")
-				}
-				if err == nil {
-					fmt.Fprintf(c.OutOrStdout(), "stream %s deleted\n", args[0])
-				}
-				return err
-			})
-		},
 	}
+	dryRun := c.Flags().Bool("dry-run", false, "print what would be dropped, and change nothing")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := checkStreamName(args); err != nil {
+			return err
+		}
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error { return e.deleteStream(ctx, c, args[0], *dryRun) })
+	}
+	return c
+}
+
+func (e *Edge) deleteStream(ctx context.Context, c *cobra.Command, name string, isDryRun bool) error {
+	list, err := e.listStreams(ctx, []string{name})
+	if err != nil {
+		return err
+	}
+	outcome := "would be deleted"
+	if !isDryRun {
+		outcome = "deleted"
+		err = e.DoJSON(ctx, http.MethodDelete, streamPath(name), nil, nil)
+	}
+	if isNotFound(err) {
+		return e.operatorOnlyError()
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "stream %s %s\n", name, outcome)
+	if len(list[0].Functions) == 0 {
+		printDropped(c, list[0].RetainedMessageCount, "", isDryRun)
+	}
+	for _, s := range list[0].Functions {
+		printDropped(c, s.RunnableCount, s.Function, isDryRun)
+	}
+	return nil
 }
 
 // completeStreamNames provides shell completion for a stream's name, and for a subscriber after it.

@@ -16,7 +16,8 @@ import (
 func startStreamsEdge(t *testing.T) string {
 	t.Helper()
 	const orders = `{"Name":"orders","Visibility":"Public","RetainedMessageCount":12,"Functions":[
-		{"Function":"billing","Lag":3,"FailedCount":1},{"Function":"mail","Lag":12,"RetentionGapCount":40}],
+		{"Function":"billing","Lag":3,"FailedCount":1,"RunnableCount":2},
+		{"Function":"mail","Lag":12,"RetentionGapCount":40,"ExpiredByLengthCount":30}],
 		"Refused":[{"Function":"audit","Reason":"the stream is public"}]}`
 	responses := map[string]string{
 		"GET /data/streams?details=true&limit=500": `{"Items":[{"Name":"logs","Visibility":"Private"}],"NextCursor":"a+b"}`,
@@ -27,6 +28,8 @@ func startStreamsEdge(t *testing.T) string {
 		"DELETE /data/streams/orders":                          ``,
 
 		"POST /data/streams/orders/functions/billing/replay?from=2026-12-24T18%3A00%3A00%2B01%3A00": `{"Lag":12}`,
+
+		"GET /data/streams/orders/functions/billing/replay?from=1s": `{"DroppedCount":2}`,
 
 		"GET /dead-letters/billing?limit=100": `[{"Id":"a","Function":"billing","State":"Dead","Tries":1,"MaxTries":1,
 			"LastStatus":400,"Method":"POST","Path":"/new","Stream":"orders"}]`,
@@ -83,6 +86,11 @@ func TestStreamCommands(t *testing.T) {
 		{"streams replay orders audit --from 1h", 1, `"audit" is not subscribed to orders`},
 		{"streams replay orders mail --from 1h", 1, "operators only"},
 		{"streams rm orders", 0, "stream orders deleted"},
+		{"streams rm orders", 0, "dropped 2 unprocessed messages for billing"},
+		{"streams rm orders --dry-run", 0, "would be deleted\nwould drop 2 unprocessed messages for billing"},
+		{"streams replay orders billing --from 1s --dry-run", 0, "would drop 2 unprocessed messages for billing"},
+		{"streams replay orders mail --from 1s --dry-run", 1, "older release"},
+		{"streams", 0, "mail lost 30 messages of orders. To keep more, raise SlimFaas/StreamMaxLength.\n"},
 		{"streams rm order", 1, `stream "order" not found`},
 		{"streams rm ..", 2, "invalid stream name"},
 		{"streams rm orders/functions/billing", 2, "invalid stream name"},

@@ -37,6 +37,8 @@ type Specification struct {
 	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`
 	// SubscribeStreams lists the streams whose messages the function receives, each of them once.
 	SubscribeStreams []StreamSubscription `json:"SubscribeStreams,omitempty"`
+	// StreamsWithoutPrefix (extension) names those of SubscribeStreams that are public only by DefaultVisibility.
+	StreamsWithoutPrefix []string `json:"StreamsWithoutPrefix,omitempty"`
 	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
 	// annotation is invalid or misspelled, or an older scaler wrote the specification. Only the scaler needs it.
 	StreamsUnknown bool `json:"-"`

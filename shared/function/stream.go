@@ -61,6 +61,15 @@ func (s *Specification) StreamSubscription(name string) (StreamSubscription, boo
 	return StreamSubscription{}, false
 }
 
+// VisibilityOnJoining returns the visibility that one of SubscribeStreams asks of a stream that exists. A name without
+// a prefix accepts a private stream, except for an external worker.
+func (s *Specification) VisibilityOnJoining(wanted StreamSubscription, isStreamPrivate bool) Visibility {
+	if isStreamPrivate && !s.JoinsStreamsOnly && slices.Contains(s.StreamsWithoutPrefix, wanted.Name) {
+		return Private
+	}
+	return wanted.Visibility
+}
+
 // readStreams reads the stream annotations into spec, whose DefaultVisibility and TCPOnly must be set.
 //
 // An invalid value causes a warning and sets StreamsUnknown, which leaves the subscriptions as they are. It does not
@@ -98,10 +107,14 @@ func (a annotationSet) readStreamValues(spec *Specification) {
 			spec.SubscribeStreams = append(spec.SubscribeStreams, StreamSubscription{
 				Name: name, Visibility: visibility, MaxAgeSeconds: int(maxAge / time.Second), MaxLength: maxLength,
 			})
+			if !ok && visibility == Public {
+				spec.StreamsWithoutPrefix = append(spec.StreamsWithoutPrefix, name)
+			}
 		}
 	}
 	if spec.TCPOnly && len(items) > 0 {
 		spec.SubscribeStreams = nil
+		spec.StreamsWithoutPrefix = nil
 		a.diag.addWarning("%s is ignored: messages are HTTP requests, and %s has only TCP ports; add an HTTP port to it",
 			key, AnnotationListen)
 	}

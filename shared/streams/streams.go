@@ -8,6 +8,9 @@ import "time"
 // MaxBodyBytes is the size of the largest message body.
 const MaxBodyBytes = 14 << 20
 
+// WindowSize is how many messages of a subscription may be unfinished. The queue's replicated state depends on it.
+const WindowSize = 1000
+
 // The default and the largest number of items on a page.
 const (
 	DefaultPageSize = 100
@@ -46,7 +49,8 @@ type Stream struct {
 	MaxLength            uint64     `json:"MaxLength"`
 	EarliestMessageID    *string    `json:"EarliestMessageId"`
 	LatestMessageID      *string    `json:"LatestMessageId"`
-	// Generation is the first part of the stream's message IDs. It differs from that of a deleted stream of this name.
+	// Generation is the first part of the newest message's ID. It changes when the stream is created again, and with
+	// the first message after a restore.
 	Generation   string `json:"Generation"`
 	Availability string `json:"Availability"` // always Available
 	// Namespace (extension) owns a private stream. It is empty for SlimFaas's own namespace and for a public stream.
@@ -99,5 +103,14 @@ type Subscription struct {
 	RunnableCount           uint64 `json:"RunnableCount"`
 	// LastStatus is the HTTP status of the function's latest response, or nil.
 	LastStatus *uint32 `json:"LastStatus"`
+	// These extensions are the parts of RetentionGapCount that SlimFaas/StreamMaxAge, SlimFaas/StreamMaxLength and a
+	// lack of space have caused. The last counts dead letters. Older releases recorded no cause.
+	ExpiredByAgeCount    uint64 `json:"ExpiredByAgeCount"`
+	ExpiredByLengthCount uint64 `json:"ExpiredByLengthCount"`
+	EvictedCount         uint64 `json:"EvictedCount"`
+	// BlockedCount (extension) is the part of Lag that cannot start, because too many messages are unfinished.
+	BlockedCount uint64 `json:"BlockedCount"`
+	// DroppedCount (extension) is set in the response to a replay. It counts the unprocessed messages before its start.
+	DroppedCount *uint64 `json:"DroppedCount,omitempty"`
 	Snapshot
 }

@@ -9188,6 +9188,7 @@ type StreamProblem struct {
 	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	Refusal       string                 `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`                                  // tells users why the function is not subscribed; empty: messages have expired
 	ExpiredAgoMs  uint64                 `protobuf:"varint,4,opt,name=expired_ago_ms,json=expiredAgoMs,proto3" json:"expired_ago_ms,omitempty"` // since a message last left the stream before the function had processed it
+	Limit         string                 `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`                                      // the setting that made it leave; empty if unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9248,6 +9249,13 @@ func (x *StreamProblem) GetExpiredAgoMs() uint64 {
 		return x.ExpiredAgoMs
 	}
 	return 0
+}
+
+func (x *StreamProblem) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
 }
 
 // LateSchedule is a job schedule that has not had a successful run since it was due.
@@ -10877,12 +10885,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0ffull_data_store\x18\n" +
 	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\x12\x1c\n" +
 	"\tunwatched\x18\v \x03(\tR\tunwatched\x12C\n" +
-	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\"\x83\x01\n" +
+	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\"\x99\x01\n" +
 	"\rStreamProblem\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
 	"\arefusal\x18\x03 \x01(\tR\arefusal\x12$\n" +
-	"\x0eexpired_ago_ms\x18\x04 \x01(\x04R\fexpiredAgoMs\"\x8f\x01\n" +
+	"\x0eexpired_ago_ms\x18\x04 \x01(\x04R\fexpiredAgoMs\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\tR\x05limit\"\x8f\x01\n" +
 	"\fLateSchedule\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1d\n" +

@@ -39,6 +39,7 @@ const (
 	StreamOperation_STREAM_OPERATION_UNSUBSCRIBE        StreamOperation = 10
 	StreamOperation_STREAM_OPERATION_REPLAY             StreamOperation = 11
 	StreamOperation_STREAM_OPERATION_CHECK_PUBLISH      StreamOperation = 12 // a dry run before a body is uploaded; the response is 204 or the refusal
+	StreamOperation_STREAM_OPERATION_PREVIEW_REPLAY     StreamOperation = 13
 )
 
 // Enum value maps for StreamOperation.
@@ -57,6 +58,7 @@ var (
 		10: "STREAM_OPERATION_UNSUBSCRIBE",
 		11: "STREAM_OPERATION_REPLAY",
 		12: "STREAM_OPERATION_CHECK_PUBLISH",
+		13: "STREAM_OPERATION_PREVIEW_REPLAY",
 	}
 	StreamOperation_value = map[string]int32{
 		"STREAM_OPERATION_UNSPECIFIED":        0,
@@ -72,6 +74,7 @@ var (
 		"STREAM_OPERATION_UNSUBSCRIBE":        10,
 		"STREAM_OPERATION_REPLAY":             11,
 		"STREAM_OPERATION_CHECK_PUBLISH":      12,
+		"STREAM_OPERATION_PREVIEW_REPLAY":     13,
 	}
 )
 
@@ -206,10 +209,14 @@ type PublishMessage struct {
 	Stream  string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
 	Payload []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // a StoredRequest
 	// If parts is positive, the body was uploaded beforehand, as for Accept.
-	Parts         uint32        `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
-	BodySize      uint64        `protobuf:"varint,5,opt,name=body_size,json=bodySize,proto3" json:"body_size,omitempty"` // also of a body within the payload
-	BodySum       uint32        `protobuf:"fixed32,6,opt,name=body_sum,json=bodySum,proto3" json:"body_sum,omitempty"`
-	Caller        *StreamCaller `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
+	Parts     uint32        `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
+	BodySize  uint64        `protobuf:"varint,5,opt,name=body_size,json=bodySize,proto3" json:"body_size,omitempty"` // also of a body within the payload
+	BodySum   uint32        `protobuf:"fixed32,6,opt,name=body_sum,json=bodySum,proto3" json:"body_sum,omitempty"`
+	Caller    *StreamCaller `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
+	Anonymous bool          `protobuf:"varint,8,opt,name=anonymous,proto3" json:"anonymous,omitempty"` // the publisher is external and has no API key
+	// key is a SHA-256 of the Idempotency-Key, the request and its audience. If it is set, the detail of a successful
+	// result is one of the PublishKey constants, or empty if a queue node is too old to store keys.
+	Key           []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +296,20 @@ func (x *PublishMessage) GetBodySum() uint32 {
 func (x *PublishMessage) GetCaller() *StreamCaller {
 	if x != nil {
 		return x.Caller
+	}
+	return nil
+}
+
+func (x *PublishMessage) GetAnonymous() bool {
+	if x != nil {
+		return x.Anonymous
+	}
+	return false
+}
+
+func (x *PublishMessage) GetKey() []byte {
+	if x != nil {
+		return x.Key
 	}
 	return nil
 }
@@ -443,7 +464,7 @@ const file_streamapi_proto_rawDesc = "" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\x18\n" +
 	"\atrusted\x18\x05 \x01(\bR\atrusted\x123\n" +
 	"\x15public_administration\x18\x06 \x01(\bR\x14publicAdministration\x12%\n" +
-	"\x0ecreates_public\x18\a \x01(\bR\rcreatesPublic\"\xd3\x01\n" +
+	"\x0ecreates_public\x18\a \x01(\bR\rcreatesPublic\"\x83\x02\n" +
 	"\x0ePublishMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -451,7 +472,9 @@ const file_streamapi_proto_rawDesc = "" +
 	"\x05parts\x18\x04 \x01(\rR\x05parts\x12\x1b\n" +
 	"\tbody_size\x18\x05 \x01(\x04R\bbodySize\x12\x19\n" +
 	"\bbody_sum\x18\x06 \x01(\aR\abodySum\x121\n" +
-	"\x06caller\x18\a \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\"\xd8\x01\n" +
+	"\x06caller\x18\a \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\x12\x1c\n" +
+	"\tanonymous\x18\b \x01(\bR\tanonymous\x12\x10\n" +
+	"\x03key\x18\t \x01(\fR\x03key\"\xd8\x01\n" +
 	"\rStreamRequest\x12:\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1c.slimfaas.v1.StreamOperationR\toperation\x121\n" +
 	"\x06caller\x18\x02 \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\x12\x16\n" +
@@ -461,7 +484,7 @@ const file_streamapi_proto_rawDesc = "" +
 	"\x06offset\x18\x06 \x01(\x04R\x06offset\"_\n" +
 	"\x0eStreamResponse\x120\n" +
 	"\x06answer\x18\x01 \x01(\v2\x18.slimfaas.v1.AskResponseR\x06answer\x12\x1b\n" +
-	"\tbody_size\x18\x02 \x01(\x04R\bbodySize*\xbe\x03\n" +
+	"\tbody_size\x18\x02 \x01(\x04R\bbodySize*\xe3\x03\n" +
 	"\x0fStreamOperation\x12 \n" +
 	"\x1cSTREAM_OPERATION_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15STREAM_OPERATION_LIST\x10\x01\x12\x18\n" +
@@ -476,7 +499,8 @@ const file_streamapi_proto_rawDesc = "" +
 	"\x1cSTREAM_OPERATION_UNSUBSCRIBE\x10\n" +
 	"\x12\x1b\n" +
 	"\x17STREAM_OPERATION_REPLAY\x10\v\x12\"\n" +
-	"\x1eSTREAM_OPERATION_CHECK_PUBLISH\x10\f2\xbf\x01\n" +
+	"\x1eSTREAM_OPERATION_CHECK_PUBLISH\x10\f\x12#\n" +
+	"\x1fSTREAM_OPERATION_PREVIEW_REPLAY\x10\r2\xbf\x01\n" +
 	"\rStreamService\x12G\n" +
 	"\fServeStreams\x12\x1a.slimfaas.v1.StreamRequest\x1a\x1b.slimfaas.v1.StreamResponse\x12e\n" +
 	"\x12AwaitWorkerStreams\x12&.slimfaas.v1.AwaitWorkerStreamsRequest\x1a'.slimfaas.v1.AwaitWorkerStreamsResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"

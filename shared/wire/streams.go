@@ -10,3 +10,13 @@ const (
 	// HeaderEventPublic is "true" on an event or a stream message that external workers may receive.
 	HeaderEventPublic = "Slimfaas-Event-Public"
 )
+
+// Values of OpResult.Detail that say what became of the key of a PublishMessage.
+const (
+	// PublishKeyStored means that the message is new, and that a repetition will be recognized.
+	PublishKeyStored = "key stored"
+	// PublishKeyRepeated means that nothing was stored, and that the result names the first message with this key.
+	PublishKeyRepeated = "key repeated"
+	// PublishKeyOverQuota means that the message was stored without its key.
+	PublishKeyOverQuota = "key over quota"
+)

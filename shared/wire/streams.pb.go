@@ -41,7 +41,11 @@ type StreamCommand struct {
 	//	*StreamCommand_Delete
 	//	*StreamCommand_Replay
 	//	*StreamCommand_SweepUnixMs
-	Command       isStreamCommand_Command `protobuf_oneof:"command"`
+	//	*StreamCommand_Skip
+	Command isStreamCommand_Command `protobuf_oneof:"command"`
+	Version uint32                  `protobuf:"varint,14,opt,name=version,proto3" json:"version,omitempty"` // selects the rules that apply; 0 stands for 1
+	// sequence_floor is that of a leader that was restored from a backup. Streams that are older start a new era.
+	SequenceFloor uint64 `protobuf:"varint,15,opt,name=sequence_floor,json=sequenceFloor,proto3" json:"sequence_floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +183,29 @@ func (x *StreamCommand) GetSweepUnixMs() int64 {
 	return 0
 }
 
+func (x *StreamCommand) GetSkip() uint64 {
+	if x != nil {
+		if x, ok := x.Command.(*StreamCommand_Skip); ok {
+			return x.Skip
+		}
+	}
+	return 0
+}
+
+func (x *StreamCommand) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *StreamCommand) GetSequenceFloor() uint64 {
+	if x != nil {
+		return x.SequenceFloor
+	}
+	return 0
+}
+
 type isStreamCommand_Command interface {
 	isStreamCommand_Command()
 }
@@ -207,6 +234,10 @@ type StreamCommand_SweepUnixMs struct {
 	SweepUnixMs int64 `protobuf:"varint,12,opt,name=sweep_unix_ms,json=sweepUnixMs,proto3,oneof"` // removes what has expired by this time, or exceeds a limit
 }
 
+type StreamCommand_Skip struct {
+	Skip uint64 `protobuf:"varint,13,opt,name=skip,proto3,oneof"` // drops up to this many of the function's messages that are not calls yet
+}
+
 func (*StreamCommand_Append) isStreamCommand_Command() {}
 
 func (*StreamCommand_Subscribe) isStreamCommand_Command() {}
@@ -218,6 +249,8 @@ func (*StreamCommand_Delete) isStreamCommand_Command() {}
 func (*StreamCommand_Replay) isStreamCommand_Command() {}
 
 func (*StreamCommand_SweepUnixMs) isStreamCommand_Command() {}
+
+func (*StreamCommand_Skip) isStreamCommand_Command() {}
 
 // StreamAppend adds a message to a stream.
 type StreamAppend struct {
@@ -231,8 +264,14 @@ type StreamAppend struct {
 	Create        bool                   `protobuf:"varint,7,opt,name=create,proto3" json:"create,omitempty"` // create the stream if it does not exist
 	CreatePrivate bool                   `protobuf:"varint,8,opt,name=create_private,json=createPrivate,proto3" json:"create_private,omitempty"`
 	Audience      *string                `protobuf:"bytes,9,opt,name=audience,proto3,oneof" json:"audience,omitempty"` // if present, only subscribers in this namespace get the message
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// anonymous_percent is set for an external publisher without an API key. All of those together get this share of
+	// the capacity and of max_keys.
+	AnonymousPercent uint32 `protobuf:"varint,10,opt,name=anonymous_percent,json=anonymousPercent,proto3" json:"anonymous_percent,omitempty"`
+	Key              []byte `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"` // as in PublishMessage
+	KeyTtlMs         int64  `protobuf:"varint,12,opt,name=key_ttl_ms,json=keyTtlMs,proto3" json:"key_ttl_ms,omitempty"`
+	MaxKeys          uint64 `protobuf:"varint,13,opt,name=max_keys,json=maxKeys,proto3" json:"max_keys,omitempty"` // of all streams together; 0 means no limit
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StreamAppend) Reset() {
@@ -326,6 +365,34 @@ func (x *StreamAppend) GetAudience() string {
 		return *x.Audience
 	}
 	return ""
+}
+
+func (x *StreamAppend) GetAnonymousPercent() uint32 {
+	if x != nil {
+		return x.AnonymousPercent
+	}
+	return 0
+}
+
+func (x *StreamAppend) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StreamAppend) GetKeyTtlMs() int64 {
+	if x != nil {
+		return x.KeyTtlMs
+	}
+	return 0
+}
+
+func (x *StreamAppend) GetMaxKeys() uint64 {
+	if x != nil {
+		return x.MaxKeys
+	}
+	return 0
 }
 
 // StreamSubscribe creates or updates a subscription.
@@ -496,6 +563,8 @@ type StreamRecord struct {
 	Expired           uint64                 `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`                                                   // deliveries that were lost to retention
 	Deleted           bool                   `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`                                                   // the stream only waits for its messages and dead letters to be removed
 	UnusedSinceUnixMs int64                  `protobuf:"varint,10,opt,name=unused_since_unix_ms,json=unusedSinceUnixMs,proto3" json:"unused_since_unix_ms,omitempty"` // when it was created, or last lost a subscriber
+	AnonymousBytes    uint64                 `protobuf:"varint,11,opt,name=anonymous_bytes,json=anonymousBytes,proto3" json:"anonymous_bytes,omitempty"`              // at most this much of the backlog comes from anonymous publishers
+	Eras              []*StreamEra           `protobuf:"bytes,12,rep,name=eras,proto3" json:"eras,omitempty"`                                                         // oldest first
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -600,6 +669,81 @@ func (x *StreamRecord) GetUnusedSinceUnixMs() int64 {
 	return 0
 }
 
+func (x *StreamRecord) GetAnonymousBytes() uint64 {
+	if x != nil {
+		return x.AnonymousBytes
+	}
+	return 0
+}
+
+func (x *StreamRecord) GetEras() []*StreamEra {
+	if x != nil {
+		return x.Eras
+	}
+	return nil
+}
+
+// StreamEra gives the messages that follow a restore another generation in their IDs.
+type StreamEra struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"` // the number of its first message
+	Generation    []byte                 `protobuf:"bytes,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"` // the machine's sequence number when the era began
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamEra) Reset() {
+	*x = StreamEra{}
+	mi := &file_streams_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamEra) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamEra) ProtoMessage() {}
+
+func (x *StreamEra) ProtoReflect() protoreflect.Message {
+	mi := &file_streams_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamEra.ProtoReflect.Descriptor instead.
+func (*StreamEra) Descriptor() ([]byte, []int) {
+	return file_streams_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StreamEra) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *StreamEra) GetGeneration() []byte {
+	if x != nil {
+		return x.Generation
+	}
+	return nil
+}
+
+func (x *StreamEra) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 // StreamSubscriptionRecord is the stored state of a subscription.
 type StreamSubscriptionRecord struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -615,13 +759,18 @@ type StreamSubscriptionRecord struct {
 	LastStatus       uint32                 `protobuf:"varint,10,opt,name=last_status,json=lastStatus,proto3" json:"last_status,omitempty"`
 	Gaps             uint64                 `protobuf:"varint,11,opt,name=gaps,proto3" json:"gaps,omitempty"` // messages that left the stream before the function had processed them
 	LastGapUnixMs    int64                  `protobuf:"varint,12,opt,name=last_gap_unix_ms,json=lastGapUnixMs,proto3" json:"last_gap_unix_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The parts of gaps whose cause is known, and the setting that caused the last of them.
+	GapsByAge      uint64 `protobuf:"varint,13,opt,name=gaps_by_age,json=gapsByAge,proto3" json:"gaps_by_age,omitempty"`
+	GapsByLength   uint64 `protobuf:"varint,14,opt,name=gaps_by_length,json=gapsByLength,proto3" json:"gaps_by_length,omitempty"`
+	GapsByCapacity uint64 `protobuf:"varint,15,opt,name=gaps_by_capacity,json=gapsByCapacity,proto3" json:"gaps_by_capacity,omitempty"`
+	LastGapLimit   string `protobuf:"bytes,16,opt,name=last_gap_limit,json=lastGapLimit,proto3" json:"last_gap_limit,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StreamSubscriptionRecord) Reset() {
 	*x = StreamSubscriptionRecord{}
-	mi := &file_streams_proto_msgTypes[5]
+	mi := &file_streams_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +782,7 @@ func (x *StreamSubscriptionRecord) String() string {
 func (*StreamSubscriptionRecord) ProtoMessage() {}
 
 func (x *StreamSubscriptionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_streams_proto_msgTypes[5]
+	mi := &file_streams_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +795,7 @@ func (x *StreamSubscriptionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSubscriptionRecord.ProtoReflect.Descriptor instead.
 func (*StreamSubscriptionRecord) Descriptor() ([]byte, []int) {
-	return file_streams_proto_rawDescGZIP(), []int{5}
+	return file_streams_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StreamSubscriptionRecord) GetStream() uint64 {
@@ -733,11 +882,39 @@ func (x *StreamSubscriptionRecord) GetLastGapUnixMs() int64 {
 	return 0
 }
 
+func (x *StreamSubscriptionRecord) GetGapsByAge() uint64 {
+	if x != nil {
+		return x.GapsByAge
+	}
+	return 0
+}
+
+func (x *StreamSubscriptionRecord) GetGapsByLength() uint64 {
+	if x != nil {
+		return x.GapsByLength
+	}
+	return 0
+}
+
+func (x *StreamSubscriptionRecord) GetGapsByCapacity() uint64 {
+	if x != nil {
+		return x.GapsByCapacity
+	}
+	return 0
+}
+
+func (x *StreamSubscriptionRecord) GetLastGapLimit() string {
+	if x != nil {
+		return x.LastGapLimit
+	}
+	return ""
+}
+
 var File_streams_proto protoreflect.FileDescriptor
 
 const file_streams_proto_rawDesc = "" +
 	"\n" +
-	"\rstreams.proto\x12\vslimfaas.v1\"\xcc\x03\n" +
+	"\rstreams.proto\x12\vslimfaas.v1\"\xa3\x04\n" +
 	"\rStreamCommand\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1e\n" +
 	"\n" +
@@ -754,8 +931,11 @@ const file_streams_proto_rawDesc = "" +
 	"\x06delete\x18\n" +
 	" \x01(\bH\x00R\x06delete\x123\n" +
 	"\x06replay\x18\v \x01(\v2\x19.slimfaas.v1.StreamRewindH\x00R\x06replay\x12$\n" +
-	"\rsweep_unix_ms\x18\f \x01(\x03H\x00R\vsweepUnixMsB\t\n" +
-	"\acommand\"\x93\x02\n" +
+	"\rsweep_unix_ms\x18\f \x01(\x03H\x00R\vsweepUnixMs\x12\x14\n" +
+	"\x04skip\x18\r \x01(\x04H\x00R\x04skip\x12\x18\n" +
+	"\aversion\x18\x0e \x01(\rR\aversion\x12%\n" +
+	"\x0esequence_floor\x18\x0f \x01(\x04R\rsequenceFloorB\t\n" +
+	"\acommand\"\x8b\x03\n" +
 	"\fStreamAppend\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1b\n" +
 	"\tbody_size\x18\x02 \x01(\x04R\bbodySize\x12\x14\n" +
@@ -765,7 +945,13 @@ const file_streams_proto_rawDesc = "" +
 	"\tnamespace\x18\x06 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06create\x18\a \x01(\bR\x06create\x12%\n" +
 	"\x0ecreate_private\x18\b \x01(\bR\rcreatePrivate\x12\x1f\n" +
-	"\baudience\x18\t \x01(\tH\x00R\baudience\x88\x01\x01B\v\n" +
+	"\baudience\x18\t \x01(\tH\x00R\baudience\x88\x01\x01\x12+\n" +
+	"\x11anonymous_percent\x18\n" +
+	" \x01(\rR\x10anonymousPercent\x12\x10\n" +
+	"\x03key\x18\v \x01(\fR\x03key\x12\x1c\n" +
+	"\n" +
+	"key_ttl_ms\x18\f \x01(\x03R\bkeyTtlMs\x12\x19\n" +
+	"\bmax_keys\x18\r \x01(\x04R\amaxKeysB\v\n" +
 	"\t_audience\"\xfc\x01\n" +
 	"\x0fStreamSubscribe\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
@@ -781,7 +967,7 @@ const file_streams_proto_rawDesc = "" +
 	"record_seq\x18\b \x01(\x04R\trecordSeq\"?\n" +
 	"\fStreamRewind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
-	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\"\xb0\x02\n" +
+	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\"\x85\x03\n" +
 	"\fStreamRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -797,7 +983,15 @@ const file_streams_proto_rawDesc = "" +
 	"\aexpired\x18\b \x01(\x04R\aexpired\x12\x18\n" +
 	"\adeleted\x18\t \x01(\bR\adeleted\x12/\n" +
 	"\x14unused_since_unix_ms\x18\n" +
-	" \x01(\x03R\x11unusedSinceUnixMs\"\x9b\x03\n" +
+	" \x01(\x03R\x11unusedSinceUnixMs\x12'\n" +
+	"\x0fanonymous_bytes\x18\v \x01(\x04R\x0eanonymousBytes\x12*\n" +
+	"\x04eras\x18\f \x03(\v2\x16.slimfaas.v1.StreamEraR\x04eras\"]\n" +
+	"\tStreamEra\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\fR\n" +
+	"generation\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\xb1\x04\n" +
 	"\x18StreamSubscriptionRecord\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x128\n" +
@@ -812,7 +1006,11 @@ const file_streams_proto_rawDesc = "" +
 	" \x01(\rR\n" +
 	"lastStatus\x12\x12\n" +
 	"\x04gaps\x18\v \x01(\x04R\x04gaps\x12'\n" +
-	"\x10last_gap_unix_ms\x18\f \x01(\x03R\rlastGapUnixMsB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
+	"\x10last_gap_unix_ms\x18\f \x01(\x03R\rlastGapUnixMs\x12\x1e\n" +
+	"\vgaps_by_age\x18\r \x01(\x04R\tgapsByAge\x12$\n" +
+	"\x0egaps_by_length\x18\x0e \x01(\x04R\fgapsByLength\x12(\n" +
+	"\x10gaps_by_capacity\x18\x0f \x01(\x04R\x0egapsByCapacity\x12$\n" +
+	"\x0elast_gap_limit\x18\x10 \x01(\tR\flastGapLimitB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
 
 var (
 	file_streams_proto_rawDescOnce sync.Once
@@ -826,25 +1024,27 @@ func file_streams_proto_rawDescGZIP() []byte {
 	return file_streams_proto_rawDescData
 }
 
-var file_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_streams_proto_goTypes = []any{
 	(*StreamCommand)(nil),            // 0: slimfaas.v1.StreamCommand
 	(*StreamAppend)(nil),             // 1: slimfaas.v1.StreamAppend
 	(*StreamSubscribe)(nil),          // 2: slimfaas.v1.StreamSubscribe
 	(*StreamRewind)(nil),             // 3: slimfaas.v1.StreamRewind
 	(*StreamRecord)(nil),             // 4: slimfaas.v1.StreamRecord
-	(*StreamSubscriptionRecord)(nil), // 5: slimfaas.v1.StreamSubscriptionRecord
+	(*StreamEra)(nil),                // 5: slimfaas.v1.StreamEra
+	(*StreamSubscriptionRecord)(nil), // 6: slimfaas.v1.StreamSubscriptionRecord
 }
 var file_streams_proto_depIdxs = []int32{
 	1, // 0: slimfaas.v1.StreamCommand.append:type_name -> slimfaas.v1.StreamAppend
 	2, // 1: slimfaas.v1.StreamCommand.subscribe:type_name -> slimfaas.v1.StreamSubscribe
 	3, // 2: slimfaas.v1.StreamCommand.replay:type_name -> slimfaas.v1.StreamRewind
-	2, // 3: slimfaas.v1.StreamSubscriptionRecord.settings:type_name -> slimfaas.v1.StreamSubscribe
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 3: slimfaas.v1.StreamRecord.eras:type_name -> slimfaas.v1.StreamEra
+	2, // 4: slimfaas.v1.StreamSubscriptionRecord.settings:type_name -> slimfaas.v1.StreamSubscribe
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_streams_proto_init() }
@@ -859,6 +1059,7 @@ func file_streams_proto_init() {
 		(*StreamCommand_Delete)(nil),
 		(*StreamCommand_Replay)(nil),
 		(*StreamCommand_SweepUnixMs)(nil),
+		(*StreamCommand_Skip)(nil),
 	}
 	file_streams_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
@@ -867,7 +1068,7 @@ func file_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streams_proto_rawDesc), len(file_streams_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -401,7 +401,7 @@ sections:
           Subscribes the function to these streams. SlimFaas stores their messages, wakes the function, and delivers each message to
           one replica as an async call. A name has 1 to 256 letters, digits, `-`, `_` and `.`. The prefix `Public:` or `Private:`
           determines whether external callers may publish to the stream, and all subscribers must agree on it. Without a prefix,
-          `DefaultVisibility` applies.
+          `DefaultVisibility` applies, but the function also joins a private stream of its namespace that exists already.
       - name: SlimFaas/StreamMaxAge
         type: duration
         default: 24h

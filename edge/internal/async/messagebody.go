@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash"
 	"hash/crc32"
 
 	"github.com/slimfaas/slimfaas/shared/callid"
@@ -12,9 +13,10 @@ import (
 
 // UploadMessageBody uploads the body of a stream message in parts, as for a call, and then passes publish a message
 // that refers to them. The parts are dropped if publish reports that the message was refused. An error means that
-// publish was not called. It is ErrQueueFull, a *EnqueueError, or a read error.
+// publish was not called. It is ErrQueueFull, a *EnqueueError, or a read error. bodyHash, if not nil, gets the body.
 func (u *Uploader) UploadMessageBody(
-	ctx context.Context, body Body, kind wire.CallerKind, publish func(*wire.PublishMessage) (isRefused bool),
+	ctx context.Context, body Body, kind wire.CallerKind, bodyHash hash.Hash,
+	publish func(*wire.PublishMessage) (isRefused bool),
 ) error {
 	id, err := callid.New()
 	if err != nil {
@@ -27,6 +29,7 @@ func (u *Uploader) UploadMessageBody(
 		}
 	}
 	up := &upload{Uploader: u, id: id, session: session, callerKind: kind, checksum: crc32.New(crc32cTable)}
+	up.bodyHash = bodyHash
 	err = up.sendParts(ctx, body)
 	if err != nil ||
 		publish(&wire.PublishMessage{Id: id[:], Parts: up.partCount, BodySize: up.bytesRead, BodySum: up.checksum.Sum32()}) {

@@ -37,7 +37,7 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 	}
 	for _, p := range queueStats.GetStreamProblems() {
 		input.StreamProblems = append(input.StreamProblems, health.StreamProblem{
-			Stream: p.GetStream(), Function: p.GetFunction(), Refusal: p.GetRefusal(),
+			Stream: p.GetStream(), Function: p.GetFunction(), Refusal: p.GetRefusal(), Limit: p.GetLimit(),
 			SinceLastExpiry: time.Duration(p.GetExpiredAgoMs()) * time.Millisecond,
 		})
 	}

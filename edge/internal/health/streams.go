@@ -20,15 +20,18 @@ type StreamProblem struct {
 	// function had processed them, most recently SinceLastExpiry ago.
 	Refusal         string
 	SinceLastExpiry time.Duration
+	Limit           string // the setting that caused the last expiry; empty if unknown
 }
 
 // findStreamIssues reports the functions that miss stream messages, with at most one issue of each kind per function.
 func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 	var expired, refused nameGroups[string]
 	refusals := map[string][]string{}
+	limits := map[string][]string{}
 	for _, s := range problems {
 		if s.Refusal == "" && s.SinceLastExpiry < expiryNoticeDuration {
 			expired.add(s.Function, s.Stream)
+			limits[s.Function] = append(limits[s.Function], s.Limit)
 		}
 		if s.Refusal != "" {
 			refused.add(s.Function, s.Stream)
@@ -48,11 +51,17 @@ func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 			Kind: StreamExpired, Severity: Warning, Function: name,
 			Text:   fmt.Sprintf("%s missed messages of %s.", name, describeStreams(expired.names[name])),
 			Reason: "In the last hour, messages expired before the function had processed them.",
-			Remedy: fmt.Sprintf("See how many with `slimfaas streams`. Fix the function, or raise %s, %s or "+
-				"QUEUE_STREAM_BYTES.", function.AnnotationStreamMaxAge, function.AnnotationStreamMaxLength),
+			Remedy: "See how many with `slimfaas streams`. Fix the function, or raise " + describeLimits(limits[name]) + ".",
 		})
 	}
 	return issues
+}
+
+func describeLimits(limits []string) string {
+	if slices.Contains(limits, "") {
+		return function.AnnotationStreamMaxAge + ", " + function.AnnotationStreamMaxLength + " or QUEUE_STREAM_BYTES"
+	}
+	return joinNames(slices.Compact(slices.Sorted(slices.Values(limits))))
 }
 
 func describeStreams(names []string) string {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
@@ -32,6 +33,10 @@ func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *R
 		return
 	case route.Job, route.JobSchedules:
 		if r.Method == http.MethodPost {
+			return
+		}
+	case route.PublishStream, route.Stream:
+		if info.Action(r.Method) == access.Publish {
 			return
 		}
 	case route.PublishEvent: // any method publishes

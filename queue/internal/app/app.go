@@ -167,7 +167,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	adapter := nodeAdapter{a.node}
 	a.streams = streams.New(streams.Config{
 		Node: adapter, Table: a.functionTable, Names: a.nameResolver, MaxBytes: c.StreamBytes, MaxStreams: c.MaxStreams,
-		AbsenceTimeout: c.OrphanDeadAfter, Log: a.log,
+		MaxKeys: c.MaxKeys, AnonymousPercent: uint32(c.SharePercent), AbsenceTimeout: c.OrphanDeadAfter, Log: a.log,
 	})
 	limits := c.dispatchLimits()
 	limits.HousekeepingInterval = c.HousekeepingInterval

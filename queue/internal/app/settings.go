@@ -64,7 +64,7 @@ type Retention struct {
 	MaxUnfinished uint64 `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Maximum unfinished (waiting or running) async calls across all functions. Further calls get 429. 0 means no limit."`
 	// SharePercent is how much of the queue's capacity one function may use. All external callers without an
 	// API key together get one such share.
-	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"Percentage of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk space for calls that one function may use. External callers without an API key share one quota of the same size. Calls over the quota get 429. 100 disables the quota."`
+	SharePercent uint64 `env:"SHARE_PERCENT" envDefault:"50" doc:"Percentage of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk space for calls that one function may use. External callers without an API key share one quota of the same size, and this percentage of QUEUE_STREAM_BYTES. Calls over the quota get 429. 100 disables the quota."`
 	// HistoryAge and HistoryCount limit the retention of succeeded and cancelled calls.
 	HistoryAge   time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long the status of a succeeded or cancelled async call is retained. At least 10m."`
 	HistoryCount uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"Maximum succeeded and cancelled async calls to retain. The oldest are deleted first. 0 means no limit."`
@@ -72,7 +72,7 @@ type Retention struct {
 	DeadCount       uint64 `env:"DEAD_COUNT" envDefault:"1000000" doc:"Maximum dead letters across all functions. Over the limit, the function with the most dead letters loses its oldest. 0 means no limit."`
 	DeadPerFunction uint64 `env:"DEAD_COUNT_PER_FUNCTION" doc:"Maximum dead letters per function. The oldest are deleted first. 0 means that only QUEUE_DEAD_COUNT applies."`
 	// MaxKeys limits the number of stored idempotency keys.
-	MaxKeys uint64 `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Maximum idempotency keys of async calls to retain, each for 24h. Requests with further keys get 429. Writes to /data have a separate limit of the same size. 0 means no limit."`
+	MaxKeys uint64 `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Maximum idempotency keys of async calls to retain, each for 24h. Requests with further keys get 429. Writes to /data and stream messages each have a separate limit of the same size. 0 means no limit."`
 	// DeadAge is how long a dead letter is kept.
 	DeadAge        time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead letter is retained, including its payload."`
 	MaxUploadBytes uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Maximum total size, in bytes, of unfinished uploads of bodies over 1 MiB. Further uploads get 429. External callers without an API key may use QUEUE_SHARE_PERCENT of it. 0 means no limit."`
@@ -85,7 +85,7 @@ type Retention struct {
 	// URL path /data, which is unrelated to DataDir.
 	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"Maximum total size of all values and files in /data, in bytes. Each item counts as at least 1 KiB. With 0, nothing can be stored."`
 	// StreamBytes and MaxStreams limit all streams together.
-	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, streams without subscribers lose their oldest messages first, then the largest stream. Streams never use more than half of the free disk space. With 0, nothing can be published."`
+	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, processed messages are evicted first, then those of streams without subscribers. When only unprocessed ones remain, publishers get 429. Streams never use more than half of the free disk space. With 0, nothing can be published."`
 	MaxStreams  uint32 `env:"MAX_STREAMS" envDefault:"1000" doc:"Maximum number of streams. The last tenth is reserved for streams that functions subscribe to, and publishing to a further new stream gets 429."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters, and its stream subscriptions before they end. A worker function is removed this long after its last worker disconnects."`

@@ -121,7 +121,7 @@ func TestStreamBacklogSurvivesLeaderChange(t *testing.T) {
 	oldLeader := c.waitForLeader()
 	demand, err := oldLeader.dispatcher.Demand()
 	if err != nil || len(demand.GetFunctions()) != 1 ||
-		demand.GetFunctions()[0].GetQueued() != stream.MaxQueuedDeliveries {
+		demand.GetFunctions()[0].GetQueued() != count {
 		t.Fatalf("the sleeping subscriber has the demand %v (%v)", demand, err)
 	}
 	c.stopNode(oldLeader)

@@ -88,3 +88,18 @@ func (d *Dispatcher) isSubscribedByAnnotation(storedName string, spec *function.
 	})
 	return ok
 }
+
+// addStreamBacklogs adds to demands the stream messages that are not calls yet. Those that no replica could start
+// count as waiting, so that they do not keep the function awake.
+func (d *Dispatcher) addStreamBacklogs(demands []*wire.FunctionDemand) {
+	if len(demands) == 0 {
+		return
+	}
+	var overflows map[string]stream.Overflow
+	d.config.Raft.View(func(m *fsm.Machine) { overflows = fsm.StateOf[*stream.State](m).Overflows() })
+	for _, f := range demands {
+		overflow := overflows[f.GetFunction()]
+		f.Queued += overflow.Ready
+		f.Waiting += overflow.Blocked
+	}
+}

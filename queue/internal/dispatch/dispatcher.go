@@ -312,6 +312,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 			lastFullReportAt = time.Now()
 		}
 		d.addLongestWaits(demands)
+		d.addStreamBacklogs(demands)
 		d.usePublicNames(demands)
 		// A report that does not fit in one bus message is sent in several parts.
 		for _, r := range splitReport(demands, isFullReport) {
@@ -414,6 +415,7 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 	demands := d.assigner.demandSnapshot(time.Now())
 	d.mu.Unlock()
 	d.addLongestWaits(demands)
+	d.addStreamBacklogs(demands)
 	d.usePublicNames(demands)
 	return &wire.DemandReport{
 		Node: d.config.NodeName, Term: d.config.Raft.Term(), Full: true, Parts: 1, Functions: demands,

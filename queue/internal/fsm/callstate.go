@@ -35,7 +35,8 @@ type callState struct {
 
 	idempotencyKeys   map[keyDigest]keyRecord
 	keysByExpiry      priority.Heap[keyExpiry]
-	secondaryKeyCount int // entries of idempotencyKeys for a key that another caller used first
+	secondaryKeyCount int           // entries of idempotencyKeys for a key that another caller used first
+	kindKeys          KindKeyCounts // entries of idempotencyKeys that Entry.PutKey has stored
 
 	loadedFinishedCalls []*call // used only by Load: finished calls that are not yet in any list
 

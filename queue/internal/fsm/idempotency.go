@@ -104,11 +104,8 @@ func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 	if result != nil {
 		return result
 	}
-	for droppedCount := 0; a.hasExpiredKey() &&
-		(droppedCount < expiredKeysDroppedPerInsert || a.hasAnyKey(digests)); droppedCount++ {
-		a.dropEarliestExpiringKey() // repeated until no expired key occupies the new digests
-	}
-	if cmd.MaxKeys > 0 && uint64(len(a.idempotencyKeys)+len(digests)) > cmd.MaxKeys {
+	a.dropExpiredKeysFor(digests)
+	if cmd.MaxKeys > 0 && uint64(a.IdempotencyKeyCount()+len(digests)) > cmd.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
 	k := keyRecord{
@@ -124,6 +121,14 @@ func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 		a.putRecord(BucketIdempotencyKey, bytes.Clone(digest[:]), a.encodeKey(k))
 	}
 	return nil
+}
+
+// dropExpiredKeysFor prepares to store a key under digests that no unexpired key has.
+func (a *applier) dropExpiredKeysFor(digests []keyDigest) {
+	for droppedCount := 0; a.hasExpiredKey() &&
+		(droppedCount < expiredKeysDroppedPerInsert || a.hasAnyKey(digests)); droppedCount++ {
+		a.dropEarliestExpiringKey() // repeated until no expired key occupies the new digests
+	}
 }
 
 // hasAnyKey reports whether a key, expired or not, is stored under one of the digests.
@@ -144,6 +149,10 @@ func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 	if k.isSecondary {
 		m.secondaryKeyCount++
 	}
+	if k.belongsToKind() {
+		m.kindKeys.add(k, 1)
+		return
+	}
 	m.updateUsage(m.functionOf(k), k.isExternal, func(u *Usage) { u.Keys++ })
 }
 
@@ -156,7 +165,11 @@ func (a *applier) dropEarliestExpiringKey() {
 	if k.isSecondary {
 		a.Machine.secondaryKeyCount--
 	}
-	a.Machine.updateUsage(a.functionOf(k), k.isExternal, func(u *Usage) { u.Keys-- })
+	if k.belongsToKind() {
+		a.Machine.kindKeys.add(k, -1)
+	} else {
+		a.Machine.updateUsage(a.functionOf(k), k.isExternal, func(u *Usage) { u.Keys-- })
+	}
 	a.deleteRecord(BucketIdempotencyKey, bytes.Clone(oldest.digest[:]))
 }
 

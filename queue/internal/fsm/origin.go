@@ -30,7 +30,7 @@ type CallOwner interface {
 	// FinishEntry is called after the last command of every log entry. It lets the kind accept calls and write
 	// records once per entry. It must do nothing if no other method was called for the entry.
 	FinishEntry(e *Entry)
-	// LoadCalls is called after Load has seen all records, with the kind's calls in order of acceptance.
+	// LoadCalls is called after Load has seen all records, with the kind's calls, if any, in order of acceptance.
 	LoadCalls(calls []Call) error
 }
 
@@ -146,6 +146,9 @@ func (a *applier) finishKinds() {
 // loadOwnedCalls passes the loaded calls that have an origin to their kinds.
 func (m *Machine) loadOwnedCalls() error {
 	callsByKind := map[uint8][]Call{}
+	for _, number := range m.callOwners {
+		callsByKind[number] = nil
+	}
 	for _, c := range m.callsOutsideBacklog {
 		if c.isOwned() {
 			callsByKind[c.extras.origin.Kind] = append(callsByKind[c.extras.origin.Kind], c.toCall())

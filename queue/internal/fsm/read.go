@@ -124,8 +124,8 @@ func (m *Machine) IsDuplicate(cmd raftcmd.Accept) bool {
 	return result != nil
 }
 
-// IdempotencyKeyCount returns the number of stored idempotency keys.
-func (m *Machine) IdempotencyKeyCount() int { return len(m.idempotencyKeys) }
+// IdempotencyKeyCount returns the number of stored idempotency keys of calls.
+func (m *Machine) IdempotencyKeyCount() int { return len(m.idempotencyKeys) - m.kindKeys.Total }
 
 // CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
 func (m *Machine) CallCounts() (unfinished, finished, dead int) {

@@ -118,8 +118,9 @@ var (
 			"the queue's leader.")
 
 	// The next four metrics keep the names that they have in SlimFaas for .NET.
-	deadLetters   = newFunctionDesc("slimfaas_dead_letters", "Dead letters currently stored.")
-	readyItems    = newFunctionDesc("slimfaas_function_queue_ready_items", "Async calls waiting for their first attempt.")
+	deadLetters = newFunctionDesc("slimfaas_dead_letters", "Dead letters currently stored.")
+	readyItems  = newFunctionDesc("slimfaas_function_queue_ready_items",
+		"Async calls and stream messages waiting for their first attempt.")
 	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items",
 		"Async calls with an attempt in progress, including those waiting for a callback.")
 	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Async calls waiting for a retry.")
@@ -230,6 +231,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var jobState jobSnapshot
 	var dataMetrics []prometheus.Metric
 	var streams []streamSnapshot
+	var readyMessages map[string]uint64
 	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
 		// The call of usePublicNames below needs the home namespace, the Kubernetes namespace whose workloads
@@ -242,6 +244,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		uploadCount, uploadSize = m.UploadSizes()
 		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
 		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), storedDataMetrics(m)
+		readyMessages = c.countReadyMessages(m)
 		if nodeIsLeader {
 			streams = snapshotStreams(m)
 		}
@@ -280,7 +283,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		if oldestWait != nil {
 			gauge(oldestDueCallSeconds, oldestWait[f.Function].Seconds(), f.Function)
 		}
-		gauge(readyItems, float64(f.Queued), f.Function)
+		gauge(readyItems, float64(f.Queued)+float64(readyMessages[f.Function]), f.Function)
 		gauge(inFlightItems, float64(f.Running+f.Awaiting), f.Function)
 		gauge(retryItems, float64(f.Waiting), f.Function)
 	}

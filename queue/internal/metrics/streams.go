@@ -76,3 +76,12 @@ func (c Collector) collectStream(out chan<- prometheus.Metric, stream *streamSna
 		send(subscriptionLastExpired, prometheus.GaugeValue, float64(s.LastGapUnixMs)/1000)
 	}
 }
+
+// countReadyMessages returns how many messages follow each subscriber's queued calls, by its public name.
+func (c Collector) countReadyMessages(m *fsm.Machine) map[string]uint64 {
+	counts := map[string]uint64{}
+	for storedName, overflow := range fsm.StateOf[*streamfsm.State](m).Overflows() {
+		counts[c.sources.Names.PublicName(storedName)] += overflow.Ready
+	}
+	return counts
+}

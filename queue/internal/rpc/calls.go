@@ -71,7 +71,8 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 	count, err := l.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
 		// MaxSeq is 0 only in the first batch, which sets it to the newest call so that later arrivals are
 		// not canceled.
-		if selection.MaxSeq == 0 {
+		isFirstBatch := selection.MaxSeq == 0
+		if isFirstBatch {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
@@ -79,7 +80,7 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 		var batch []fsm.Call
 		limit := min(remainingCalls, cancelBatchSize)
 		l.config.Node.View(func(m *fsm.Machine) {
-			if selection.MaxSeq == 0 {
+			if isFirstBatch {
 				cursorCall, ok := m.Call(cursorID)
 				if !ok && cursorID != (raftcmd.ID{}) {
 					cursorErr = httpapi.ErrUnknownCursor
@@ -90,6 +91,15 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 			}
 			batch = m.SelectCalls(selection, limit)
 		})
+		// The rest of a subscriber's backlog goes first, or it would take the place of the cancelled calls. The calls
+		// follow in the next batch.
+		if isFirstBatch && cursorErr == nil && slices.Contains(selection.States, fsm.Queued) {
+			processed, err = l.config.Streams.Skip(ctx, selection.Function, uint64(remainingCalls-len(batch)))
+			if err != nil || processed > 0 {
+				remainingCalls -= int(processed)
+				return processed, remainingCalls > 0, err
+			}
+		}
 		if len(batch) == 0 {
 			return 0, false, nil
 		}

@@ -33,7 +33,7 @@ func (s *Server) streamProblems(nowUnixMs int64) (problems []*wire.StreamProblem
 				if subscription.LastGapUnixMs > 0 {
 					problems = append(problems, &wire.StreamProblem{
 						Stream: info.Name, Function: s.config.Names.PublicName(subscription.Function),
-						ExpiredAgoMs: uint64(max(0, nowUnixMs-subscription.LastGapUnixMs)),
+						ExpiredAgoMs: uint64(max(0, nowUnixMs-subscription.LastGapUnixMs)), Limit: subscription.LastGapLimit,
 					})
 				}
 			}

@@ -41,7 +41,8 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 	}
 	spec, _ := function.Decode(f.GetSpecification()) // the scaler reports an invalid one as the function's problem
 	for _, wanted := range spec.SubscribeStreams {
-		stream, isPrivate := state.Stream(wanted.Name), wanted.Visibility != function.Public
+		stream := state.Stream(wanted.Name)
+		isPrivate := spec.VisibilityOnJoining(wanted, stream != nil && stream.Info().Private) != function.Public
 		switch {
 		case spec.JoinsStreamsOnly && (stream == nil || isPrivate || stream.Info().Private):
 			// The reason must not reveal that a private stream exists. The refusal is temporary also because a

@@ -22,7 +22,7 @@ const (
 )
 
 func messageID(info stream.Info, number uint64) string {
-	return string(api.AppendMessageID(nil, info.Generation, number))
+	return string(api.AppendMessageID(nil, info.GenerationOf(number), number))
 }
 
 func earliestID(info stream.Info) *string {
@@ -40,7 +40,7 @@ func parsePosition(id string, info stream.Info, lowest uint64, errorText string)
 	case !ok:
 		return 0, refuse(api.BadRequest(errorText,
 			"A message ID consists of 32 hexadecimal digits, an underscore and 20 decimal digits."))
-	case generation != info.Generation, number < lowest:
+	case generation != info.GenerationOf(number), number < lowest:
 		return 0, refuse(api.Gone(earliestID(info)))
 	case number > info.Last:
 		return 0, refuse(api.BadRequest(errorText,

@@ -48,7 +48,7 @@ func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage
 		ID: raftcmd.ID(m.GetId()), Stream: m.GetStream(), Payload: m.GetPayload(), BodySize: m.GetBodySize(),
 		// The state machine checks this again, in case the stream is deleted and created anew meanwhile.
 		Access:        stream.Access{Internal: caller.GetInternal() || caller.GetTrusted(), Namespace: caller.GetNamespace()},
-		CreatePrivate: scope.Private || !caller.GetCreatesPublic(),
+		CreatePrivate: scope.Private || !caller.GetCreatesPublic(), IsAnonymous: m.GetAnonymous(), Key: m.GetKey(),
 	}
 	if scope.Private {
 		publication.Access.Namespace = scope.Namespace
@@ -111,8 +111,8 @@ func (r *request) checkPublish(ctx context.Context) (any, error) {
 // SetResult completes the result of an operation whose command came from Batch.Prepare.
 func SetResult(op *wire.OpResult, result fsm.Result) {
 	generation, number, err := streams.PublishResult(result)
-	op.Detail = ""
 	if err != nil {
+		op.Detail = ""
 		op.Code, op.Data = wire.Code_CODE_INVALID, &wire.DataResponse{Answer: refusalOf(err)}
 		return
 	}

@@ -63,6 +63,7 @@ var handlers = map[wire.StreamOperation]func(*request, context.Context) (any, er
 	wire.StreamOperation_STREAM_OPERATION_SUBSCRIBE:          (*request).subscribe,
 	wire.StreamOperation_STREAM_OPERATION_UNSUBSCRIBE:        (*request).unsubscribe,
 	wire.StreamOperation_STREAM_OPERATION_REPLAY:             (*request).replay,
+	wire.StreamOperation_STREAM_OPERATION_PREVIEW_REPLAY:     (*request).replay,
 	wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH:      (*request).checkPublish,
 }
 

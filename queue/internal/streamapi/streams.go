@@ -75,7 +75,7 @@ func (r *request) describeStream(s *stream.Stream, info stream.Info) api.Stream 
 	described := api.Stream{
 		Name: info.Name, Visibility: function.Public.String(), RetainedMessageCount: info.Count,
 		VisibleFunctionCount: len(subscriptions), MaxAgeSeconds: int64(info.MaxAge / time.Second),
-		MaxLength: info.MaxLength, EarliestMessageID: earliestID(info), Generation: info.Generation.String(),
+		MaxLength: info.MaxLength, EarliestMessageID: earliestID(info), Generation: info.GenerationOf(info.Last).String(),
 		Availability: "Available", RetainedBytes: info.Bytes, Snapshot: r.snapshot,
 	}
 	if info.Private {

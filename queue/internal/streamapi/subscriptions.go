@@ -46,7 +46,8 @@ func (r *request) visibleSubscriptions(s *stream.Stream, info stream.Info) (visi
 			LastAcknowledged: sub.LastAcknowledged, RetentionGapCount: sub.RetentionGapCount, Lag: sub.Lag,
 			PendingCount: sub.Pending, WaitingForCallbackCount: sub.WaitingForCallback,
 			RetryScheduledCount: sub.RetryScheduled, FailedCount: sub.Failed, RunnableCount: sub.Runnable,
-			Snapshot: r.snapshot,
+			ExpiredByAgeCount: sub.GapsByAge, ExpiredByLengthCount: sub.GapsByLength, EvictedCount: sub.GapsByCapacity,
+			BlockedCount: sub.Blocked, Snapshot: r.snapshot,
 		}
 		if sub.LastStatus != 0 {
 			described.LastStatus = new(sub.LastStatus)
@@ -136,7 +137,7 @@ func checkManualSubscription(entry *table.Entry, info stream.Info) (reason strin
 		return "messages are HTTP requests, and the function has only TCP ports"
 	case info.Private && streams.NamespaceOf(entry.Record) != info.Namespace:
 		return "the stream is private to another namespace"
-	case isDeclared && (declared.Visibility != function.Public) != info.Private:
+	case isDeclared && (spec.VisibilityOnJoining(declared, info.Private) != function.Public) != info.Private:
 		return "the function asks for a " + declared.Visibility.String() + " stream, and this one is not"
 	case isDeclared:
 		return ""
@@ -157,6 +158,7 @@ func (r *request) unsubscribe(ctx context.Context) (any, error) {
 	return nil, r.Streams.Unsubscribe(ctx, info.Name, info.Generation, sub.Function)
 }
 
+// replay restarts a subscription, or only describes what it would be afterwards.
 func (r *request) replay(ctx context.Context) (any, error) {
 	sub, info, err := r.findSubscription()
 	if err != nil {
@@ -166,11 +168,33 @@ func (r *request) replay(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	start, dropped, err := r.Streams.PreviewReplay(info.Name, info.Generation, sub.Function, from)
+	if err != nil {
+		return nil, err
+	}
+	if !api.IsChange(r.GetOperation()) {
+		sub = restartedAt(sub, start, info)
+		sub.DroppedCount = &dropped
+		return sub, nil
+	}
 	err = r.Streams.Replay(ctx, info.Name, info.Generation, sub.Function, from)
 	if err != nil {
 		return nil, err
 	}
-	return r.getSubscription(ctx)
+	sub, _, err = r.findSubscription()
+	sub.DroppedCount = &dropped
+	return sub, err
+}
+
+// restartedAt returns what a subscription would be after a replay from the message with this number.
+func restartedAt(sub api.Subscription, start uint64, info stream.Info) api.Subscription {
+	lag := max(info.Last+1, start) - start
+	return api.Subscription{
+		Stream: sub.Stream, Function: sub.Function, Active: true, Generation: sub.Generation, Snapshot: sub.Snapshot,
+		StartSequence: start - 1, AcknowledgedThrough: start - 1, Lag: lag, RunnableCount: lag,
+		RetentionGapCount: sub.RetentionGapCount, ExpiredByAgeCount: sub.ExpiredByAgeCount,
+		ExpiredByLengthCount: sub.ExpiredByLengthCount, EvictedCount: sub.EvictedCount,
+	}
 }
 
 // parseReplayStart parses a duration before now, a time, a message ID, or the word "earliest".

@@ -5,7 +5,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -38,9 +37,11 @@ func (s *Service) Subscribe(ctx context.Context, name string, generation stream.
 		}
 	})
 	if wanted, isDeclared := declared.find(name); isDeclared {
-		settings.Private = wanted.Visibility != function.Public
+		r := request{tableFunction{declaration: declared, version: entry.Record.GetVersion()}, "", wanted}.
+			joining(settings.GetPrivate())
+		settings.Private = r.isPrivate()
 		if declared.isComplete {
-			settings = request{tableFunction{declaration: declared, version: entry.Record.GetVersion()}, "", wanted}.settings()
+			settings = r.settings()
 		}
 	}
 	if declared.joinsOnly && settings.GetPrivate() {
@@ -63,8 +64,24 @@ func (s *Service) Replay(
 	ctx context.Context, name string, generation stream.Generation, functionName string, from Position,
 ) error {
 	return s.administer(ctx, name, generation, functionName, &wire.StreamCommand{
+		Version: s.commandVersion(),
 		Command: &wire.StreamCommand_Replay{Replay: &wire.StreamRewind{Number: from.Number, UnixMs: from.UnixMs}},
 	})
+}
+
+// PreviewReplay returns the number of the message at which Replay would start, and how many unprocessed messages it
+// would drop.
+func (s *Service) PreviewReplay(
+	name string, generation stream.Generation, functionName string, from Position,
+) (start, dropped uint64, err error) {
+	result := fsm.Result{Code: fsm.NotFound}
+	s.config.Node.View(func(m *fsm.Machine) {
+		if current := fsm.StateOf[*stream.State](m).Stream(name); current != nil && current.Info().Generation == generation {
+			start, result = current.CheckReplay(s.config.Names.StoredNameFromPublic(m, functionName),
+				&wire.StreamRewind{Number: from.Number, UnixMs: from.UnixMs})
+		}
+	})
+	return start, result.Count, errorOf(result, Gone)
 }
 
 // Delete deletes a stream and its subscriptions. Functions whose annotations name it create it anew.

@@ -11,8 +11,9 @@ import (
 
 // declaration is what one function's record says about streams.
 type declaration struct {
-	streams   []function.StreamSubscription
-	namespace string
+	streams    []function.StreamSubscription
+	unprefixed []string // see function.Specification.StreamsWithoutPrefix
+	namespace  string
 	// isComplete is false if the record has problems, or comes from a scaler that does not know streams. Such a
 	// record neither starts nor ends a subscription.
 	isComplete bool
@@ -26,6 +27,7 @@ func declarationOf(entry *table.Entry) declaration {
 	return declaration{
 		streams: entry.Spec.SubscribeStreams, namespace: NamespaceOf(entry.Record), joinsOnly: entry.Spec.JoinsStreamsOnly,
 		isComplete: entry.Record.GetListsStreams() && len(entry.Record.GetProblems()) == 0 && entry.Err == nil,
+		unprefixed: entry.Spec.StreamsWithoutPrefix,
 	}
 }
 
@@ -74,7 +76,8 @@ func (d *declarations) update(entry *table.Entry) (changed bool) {
 		delete(d.byFunction, name)
 	}
 	return !slices.Equal(previous.streams, current.streams) || previous.namespace != current.namespace ||
-		previous.isComplete != current.isComplete || previous.joinsOnly != current.joinsOnly
+		previous.isComplete != current.isComplete || previous.joinsOnly != current.joinsOnly ||
+		!slices.Equal(previous.unprefixed, current.unprefixed)
 }
 
 func (d *declarations) countClaims(declared declaration, delta int) {

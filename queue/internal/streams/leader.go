@@ -202,23 +202,27 @@ func (l *leaderLoop) publishRefusals(refusals []Refusal) {
 
 // sweepIfDue removes the messages that have expired or exceed a limit.
 func (l *leaderLoop) sweepIfDue(ctx context.Context) error {
+	now := time.Now()
+	command := &wire.StreamCommand{
+		Version: l.commandVersion(), MaxBytes: l.config.MaxBytes,
+		Command: &wire.StreamCommand_SweepUnixMs{SweepUnixMs: now.UnixMilli()},
+	}
 	var dueAtMs int64
-	var hasMessages bool
-	l.config.Node.View(func(m *fsm.Machine) {
-		dueAtMs, hasMessages = fsm.StateOf[*stream.State](m).NextSweep(l.config.MaxBytes)
-	})
-	if !hasMessages {
+	var isNeeded bool
+	if command.GetVersion() >= stream.Version2 {
+		// Each append has the floor too, but the next leader may have joined after the restore and not know it.
+		command.SequenceFloor = l.config.Node.SequenceFloor()
+	}
+	l.config.Node.View(func(m *fsm.Machine) { dueAtMs, isNeeded = fsm.StateOf[*stream.State](m).NextSweep(command) })
+	if !isNeeded {
 		return nil
 	}
-	now := time.Now()
 	wait := max(time.UnixMilli(dueAtMs).Sub(now), minSweepInterval-now.Sub(l.lastSweepAt))
 	if wait > 0 {
 		l.schedulePass(now.Add(wait))
 		return nil
 	}
-	results, err := l.propose(ctx, &wire.StreamCommand{
-		MaxBytes: l.config.MaxBytes, Command: &wire.StreamCommand_SweepUnixMs{SweepUnixMs: now.UnixMilli()},
-	})
+	results, err := l.propose(ctx, command)
 	if err != nil {
 		return err
 	}

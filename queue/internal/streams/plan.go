@@ -50,6 +50,13 @@ type request struct {
 
 func (r request) isPrivate() bool { return r.wanted.Visibility != function.Public }
 
+// joining returns the request as it applies to a stream that exists.
+func (r request) joining(isStreamPrivate bool) request {
+	spec := function.Specification{StreamsWithoutPrefix: r.unprefixed, JoinsStreamsOnly: r.joinsOnly}
+	r.wanted.Visibility = spec.VisibilityOnJoining(r.wanted, isStreamPrivate)
+	return r
+}
+
 func (r request) settings() *wire.StreamSubscribe {
 	settings := &wire.StreamSubscribe{
 		Namespace: r.namespace, Private: r.isPrivate(), Declared: true,
@@ -110,6 +117,7 @@ func (p *planner) planCreation(name string, requests []request) {
 		p.addSubscription(name, requests[creator], true)
 	}
 	for i, r := range requests {
+		r = r.joining(isPrivate)
 		switch {
 		case !r.isComplete:
 		case reason != "":
@@ -131,6 +139,7 @@ func (p *planner) planRequests(s *stream.Stream, requests []request) {
 		if !r.isComplete {
 			continue
 		}
+		r = r.joining(s.Info().Private)
 		reason := s.RefusalReason(r.isPrivate(), r.namespace)
 		if r.joinsOnly && r.isPrivate() {
 			reason = "an external worker gets no private streams"

@@ -34,7 +34,10 @@ func parseTable(text string, version uint64) map[string]tableFunction {
 		if has("stale") {
 			f.version.Seq = 0
 		}
-		if has("public") || has("private") {
+		if has("plain") {
+			f.unprefixed = []string{"s"}
+		}
+		if has("public") || has("private") || has("plain") {
 			f.streams = []function.StreamSubscription{wanted}
 		}
 		functions[name] = f
@@ -91,6 +94,11 @@ func TestPlan(t *testing.T) {
 		{"private takes precedence", []string{"a:public,long b:private"}, "private 10 b refused:a"},
 		{"broken private record blocks creation", []string{"a:public b:private,incomplete"}, "missing refused:a"},
 		{"later public is refused", []string{"b:private", "a:public b:"}, "private 10 refused:a"},
+		{"plain name creates public", []string{"a:plain"}, "public 10 a"},
+		{"plain name joins private", []string{"b:private", "a:plain b:"}, "private 10 a"},
+		{"plain name starts with private", []string{"a:plain b:private"}, "private 10 a b"},
+		{"plain name stays in its namespace", []string{"a:plain,team b:private"}, "private 10 b refused:a"},
+		{"plain name of external worker", []string{"a:private w:plain,external"}, "private 10 a refused:w"},
 		{"later private is refused", []string{"a:public", "a:public b:private"}, "public 10 a refused:b"},
 		{"other namespace is refused", []string{"a:private b:private,team"}, "private 10 a refused:b"},
 		{"changed visibility suspends", []string{"a:public", "a:private"}, "public 10 suspended:a refused:a"},

@@ -23,7 +23,9 @@ type Publication struct {
 	// CreatePrivate is the visibility of the stream if this message creates it.
 	CreatePrivate bool
 	// Audience, if not nil, is the namespace whose subscribers get the message. Otherwise all get it.
-	Audience *string
+	Audience    *string
+	IsAnonymous bool   // the publisher is external and has no API key
+	Key         []byte // see wire.PublishMessage
 }
 
 // PreparePublish returns the command that appends a message. Propose it, and pass its result to PublishResult. A
@@ -90,22 +92,44 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 			Create: claims.creators == 0 && s.config.Table.Synced(), CreatePrivate: p.CreatePrivate || claims.private > 0,
 		}},
 	}
+	s.useVersion2IfSupported(command, p)
 	diskFullReason, freeBytes := s.config.Node.CallRejectionReason(), uint64(max(0, s.config.Node.AvailableBytes()))
 	var result fsm.Result
 	s.config.Node.View(func(m *fsm.Machine) {
 		state := fsm.StateOf[*stream.State](m)
 		// Streams get at most half of the disk space that everything else leaves free.
 		command.MaxBytes = min(s.config.MaxBytes, (state.UsedBytes()+freeBytes)/2)
-		result = state.CheckAppend(command, len(p.Payload), max(m.NowUnixMs(), time.Now().UnixMilli()))
+		result = state.CheckAppend(m, command, len(p.Payload), max(m.NowUnixMs(), time.Now().UnixMilli()))
 	})
 	switch {
 	case result.IsDuplicate || result.Code == fsm.NotFound:
 	case diskFullReason != "":
 		return nil, &Error{Full, diskFullReason}
-	case result.Detail == stream.DetailTooLarge && command.GetMaxBytes() < s.config.MaxBytes:
+	case isTooLarge(result) && command.GetMaxBytes() < s.config.MaxBytes:
 		return nil, &Error{Full, "the queue's disk has no space for the message"}
+	case result.Detail == stream.DetailSubscribersBehind && command.GetMaxBytes() < s.config.MaxBytes:
+		return nil, &Error{Full, "streams have used their half of the queue's free disk space, and a subscriber has to " +
+			"catch up"}
 	}
 	return command, errorOf(result, Unavailable)
+}
+
+// useVersion2IfSupported adds the fields of stream.Version2 to the command for p, if every queue node knows them.
+func (s *Service) useVersion2IfSupported(command *wire.StreamCommand, p *Publication) {
+	command.Version = s.commandVersion()
+	if command.GetVersion() < stream.Version2 {
+		return
+	}
+	command.SequenceFloor = s.config.Node.SequenceFloor()
+	request := command.GetAppend()
+	if p.IsAnonymous {
+		request.AnonymousPercent = s.config.AnonymousPercent
+	}
+	if len(p.Key) > 0 {
+		request.Key = p.Key
+		request.KeyTtlMs = wire.IdempotencyWindow.Milliseconds()
+		request.MaxKeys = s.config.MaxKeys
+	}
 }
 
 // PublishResult interprets the result of a command from PreparePublish.

@@ -26,6 +26,7 @@ type Node interface {
 	CallRejectionReason() string
 	AvailableBytes() int64
 	KindVersion(kind string) uint8
+	SequenceFloor() uint64
 }
 
 // Config holds the dependencies and settings of a Service.
@@ -36,6 +37,10 @@ type Config struct {
 	// MaxBytes is the capacity of all streams together, and MaxStreams limits their number.
 	MaxBytes   uint64
 	MaxStreams uint32
+	// MaxKeys limits the idempotency keys of all streams, unless it is 0.
+	MaxKeys uint64
+	// AnonymousPercent is the share of MaxBytes and MaxKeys for external publishers without an API key.
+	AnonymousPercent uint32
 	// AbsenceTimeout is how long a function may be missing from the table before its subscriptions end.
 	AbsenceTimeout time.Duration
 	Log            *slog.Logger
@@ -83,6 +88,14 @@ const DetailUnsupported = "a queue node runs an older release, which does not su
 // Supported reports whether every queue node knows streams. Only the leader's answer is reliable.
 func (s *Service) Supported() bool { return s.config.Node.KindVersion(stream.Kind.Name) > 0 }
 
+// commandVersion returns the newest value of wire.StreamCommand.Version that every queue node knows.
+func (s *Service) commandVersion() uint32 {
+	if s.config.Node.KindVersion(stream.Kind.Name) < stream.Version2 {
+		return 0
+	}
+	return stream.Version2
+}
+
 // errorOf converts the result of a command. fsm.Stale, whose meaning depends on the command, becomes staleReason.
 func errorOf(result fsm.Result, staleReason Reason) error {
 	reason := Invalid
@@ -98,17 +111,21 @@ func errorOf(result fsm.Result, staleReason Reason) error {
 	case fsm.Full:
 		reason = Full
 	}
-	if result.Detail == stream.DetailTooLarge {
+	if isTooLarge(result) {
 		reason = TooLarge
 	}
 	return &Error{Reason: reason, Detail: result.Detail}
+}
+
+func isTooLarge(result fsm.Result) bool {
+	return result.Detail == stream.DetailTooLarge || result.Detail == stream.DetailTooLargeForShare
 }
 
 // propose commits the commands in one log entry.
 func (s *Service) propose(ctx context.Context, streamCommands ...*wire.StreamCommand) ([]fsm.Result, error) {
 	commands := make([]raftcmd.Command, len(streamCommands))
 	for i, c := range streamCommands {
-		if c.GetSubscribe() != nil || c.GetReplay() != nil {
+		if c.GetSubscribe() != nil || c.GetReplay() != nil || c.GetSequenceFloor() != 0 {
 			c.Seed = make([]byte, len(stream.Generation{}))
 			_, _ = rand.Read(c.Seed) // never fails
 		}

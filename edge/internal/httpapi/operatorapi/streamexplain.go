@@ -17,7 +17,11 @@ import (
 // addStreamWarnings adds what the queue knows about a function's streams to the Warnings of the scaler's explanation.
 func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation []byte) []byte {
 	f, ok := o.api.Functions.Get(name)
-	if !ok || len(f.Spec().SubscribeStreams) == 0 {
+	if !ok {
+		return explanation
+	}
+	isDeclared := len(f.Spec().SubscribeStreams) > 0
+	if !isDeclared && !mayHaveFullWindow(explanation) { // an operator can subscribe any function
 		return explanation
 	}
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
@@ -26,10 +30,36 @@ func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation 
 	var added []string
 	if err == nil && f.Record().GetListsStreams() {
 		added = describeStreamConflicts(name, f.Spec().SubscribeStreams, all)
-	} else if errors.Is(err, queueclient.ErrLeaderTooOld) {
+	} else if isDeclared && errors.Is(err, queueclient.ErrLeaderTooOld) {
 		added = []string{function.AnnotationSubscribeStream + " has no effect yet: " + streams.ReasonOutdatedQueue}
 	}
-	return appendWarnings(explanation, added...)
+	return appendWarnings(explanation, append(added, describeFullWindows(name, all)...)...)
+}
+
+// mayHaveFullWindow reports whether the function has more unfinished calls than the window of a stream holds.
+func mayHaveFullWindow(explanation []byte) bool {
+	var e struct {
+		Facts struct {
+			Running  uint64 `json:"Running"`
+			Awaiting uint64 `json:"Awaiting"`
+			Waiting  uint64 `json:"Waiting"`
+		} `json:"Facts"`
+	}
+	return json.Unmarshal(explanation, &e) == nil && e.Facts.Running+e.Facts.Awaiting+e.Facts.Waiting > streams.WindowSize
+}
+
+// describeFullWindows returns a line for each stream whose next messages cannot start for the named function.
+func describeFullWindows(name string, all []streams.Stream) (lines []string) {
+	for i := range all {
+		for _, s := range all[i].Functions {
+			if s.Function == name && s.BlockedCount > 0 {
+				lines = append(lines, fmt.Sprintf("the window of stream %s is full: %d messages are unfinished, of which %d "+
+					"wait for a retry and %d for a callback, so the next %d cannot start; `slimfaas calls %s` lists them",
+					all[i].Name, s.PendingCount-s.FailedCount, s.RetryScheduledCount, s.WaitingForCallbackCount, s.BlockedCount, name))
+			}
+		}
+	}
+	return lines
 }
 
 // appendWarnings returns the scaler's explanation with more Warnings.

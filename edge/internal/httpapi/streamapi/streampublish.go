@@ -2,7 +2,9 @@ package streamapi
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"hash"
 	"net/http"
 	"strings"
 
@@ -22,7 +24,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const publishRetryAdvice = "If you publish the message again, subscribers may receive it twice."
+const publishRetryAdvice = "If you publish the message again, subscribers may receive it twice, unless both " +
+	"requests have the same Idempotency-Key."
 
 // servePublish stores the request as a message of a stream.
 func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
@@ -93,7 +96,7 @@ func (s *Routes) publishInline(
 		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The message was not stored: "+err.Error()+"."))
 		return
 	}
-	s.publish(w, r, info, &wire.PublishMessage{Id: id[:], Caller: caller, BodySize: uint64(len(body))}, body)
+	s.publish(w, r, info, &wire.PublishMessage{Id: id[:], Caller: caller, BodySize: uint64(len(body))}, body, nil)
 }
 
 func maxMessageBytes(info *httpapi.RequestInfo) int64 {
@@ -128,10 +131,14 @@ func (s *Routes) publishLargeBody(
 	if caller == nil || !s.checkPublish(w, r, info, info.Name, caller) {
 		return
 	}
-	err := s.Upload(r.Context(), body, info.Caller.Kind(), func(m *wire.PublishMessage) (isRefused bool) {
+	var bodyHash hash.Hash
+	if r.Header[message.HeaderIdempotencyKey] != nil {
+		bodyHash = sha256.New()
+	}
+	err := s.Upload(r.Context(), body, info.Caller.Kind(), bodyHash, func(m *wire.PublishMessage) (isRefused bool) {
 		w.Header()["Connection"] = connection
 		m.Caller = caller
-		return s.publish(w, r, info, m, nil)
+		return s.publish(w, r, info, m, nil, bodyHash)
 	})
 	_, isQueueError := errors.AsType[*async.EnqueueError](err)
 	switch {
@@ -146,11 +153,13 @@ func (s *Routes) publishLargeBody(
 }
 
 // publish completes m from the request, sends it to the queue and responds. It reports whether the message is certain
-// not to be stored.
+// not to be stored. bodyHash is the SHA-256 of a body that was uploaded with an idempotency key.
 func (s *Routes) publish(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, m *wire.PublishMessage, body []byte,
+	bodyHash hash.Hash,
 ) (isRefused bool) {
-	payload, err := proto.Marshal(s.newStoredMessage(r, info, m.GetCaller(), body))
+	stored := s.newStoredMessage(r, info, m.GetCaller(), body)
+	payload, err := proto.Marshal(stored)
 	if err != nil {
 		httpapi.WriteBadRequest(w, "The message was not stored: its path, query and headers must be valid UTF-8.")
 		return true
@@ -161,6 +170,11 @@ func (s *Routes) publish(
 		return true
 	}
 	m.Stream, m.Payload = info.Name, payload
+	m.Anonymous = info.Caller.Kind() == wire.CallerKind_CALLER_KIND_OUTSIDE
+	key, keyErr := parseIdempotencyKey(r.Header)
+	if key != "" {
+		m.Key = hashKey(key, info.Caller.KeyHolder, m, stored, bodyHash)
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), async.AcceptTimeout)
 	defer cancel()
 	result, err := s.Publish(ctx, m)
@@ -169,8 +183,12 @@ func (s *Routes) publish(
 		s.writeQueueError(w, r, err, publishRetryAdvice)
 		return !errors.Is(err, queueclient.ErrOutcomeUnknown)
 	case result.GetCode() == wire.Code_CODE_OK:
+		warnAboutCallOptions(w, r.Header)
+		if key != "" || keyErr != nil {
+			reportKey(w, result.GetDetail(), keyErr)
+		}
 		writePublished(w, info.Name, string(result.GetId()))
-		return false
+		return result.GetDetail() == wire.PublishKeyRepeated
 	}
 	// A job run that has just started may not have been recognized as an internal caller.
 	refusal := result.GetData().GetAnswer()

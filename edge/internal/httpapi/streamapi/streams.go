@@ -4,6 +4,7 @@ package streamapi
 import (
 	"context"
 	"errors"
+	"hash"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -31,7 +32,8 @@ type Routes struct {
 	Publish func(context.Context, *wire.PublishMessage) (*wire.OpResult, error)
 	// Upload stores a large body in parts, and then calls publish; see async.Uploader.UploadMessageBody.
 	Upload func(
-		ctx context.Context, body async.Body, kind wire.CallerKind, publish func(*wire.PublishMessage) (isRefused bool),
+		ctx context.Context, body async.Body, kind wire.CallerKind, bodyHash hash.Hash,
+		publish func(*wire.PublishMessage) (isRefused bool),
 	) error
 	// SendToQueue sends any other request to the queue's leader.
 	SendToQueue func(context.Context, *wire.StreamRequest) (*wire.StreamResponse, error)
@@ -86,6 +88,7 @@ var streamOperations = map[string]wire.StreamOperation{
 	"GET functions/{}":         wire.StreamOperation_STREAM_OPERATION_GET_SUBSCRIPTION,
 	"POST functions/{}":        wire.StreamOperation_STREAM_OPERATION_SUBSCRIBE,
 	"DELETE functions/{}":      wire.StreamOperation_STREAM_OPERATION_UNSUBSCRIBE,
+	"GET functions/{}/replay":  wire.StreamOperation_STREAM_OPERATION_PREVIEW_REPLAY,
 	"POST functions/{}/replay": wire.StreamOperation_STREAM_OPERATION_REPLAY,
 }
 

@@ -236,8 +236,12 @@ func (r *Registration) addStreams(c *workerConfig) error {
 			return fmt.Errorf("subscribeStreams lists %s as both Public and Private", subscription.Name)
 		case !isRepeated:
 			r.Spec.SubscribeStreams = append(r.Spec.SubscribeStreams, subscription)
+			if subscription.Visibility != stream.Visibility.toVisibility(function.Private) { // public only by default
+				r.Spec.StreamsWithoutPrefix = append(r.Spec.StreamsWithoutPrefix, subscription.Name)
+			}
 		}
 	}
+	slices.Sort(r.Spec.StreamsWithoutPrefix)
 	slices.SortFunc(r.Spec.SubscribeStreams, func(a, b function.StreamSubscription) int {
 		return cmp.Compare(a.Name, b.Name)
 	})

@@ -24,6 +24,12 @@ parameters:
   streamLimit: {name: limit, in: query, type: integer, text: "The page size, from 1 to 500. The default is 100."}
   streamCursor: {name: after, in: query, text: The `NextCursor` of the previous page of the same list.}
   afterMessage: {name: after, in: query, text: "Starts after the message with this ID, such as a `NextCursor`."}
+  messageIdempotencyKey:
+    name: Idempotency-Key
+    in: header
+    text: >-
+      Makes retries safe. For 24h, the same request with the same key (up to 200 bytes) returns the first ID, if its
+      publisher has the same namespace, API key and access.
   from:
     in: query
     required: true
@@ -44,10 +50,10 @@ sections:
     text: >-
       Stores the request as a message. Each subscriber receives a `POST` with this path, query, headers and body. A
       stream that does not exist is created with the visibility of `EDGE_DATA_VISIBILITY`.
-    parameters: [forwardCredentials]
+    parameters: [forwardCredentials, messageIdempotencyKey]
     body: &message {text: "The message, up to 14 MiB.", media: ["*/*"], optional: true}
     responses: &published
-      202: {text: The message is on disk., json: PublishedMessage, headers: [Location]}
+      202: {text: The message is on disk., json: PublishedMessage, headers: [Location, SlimFaas-Duplicate, Warning]}
     problems: &publishProblems [bad-request, not-found, body-too-large, caller-limit, full, unavailable,
       outcome-unknown]
     example: |
@@ -57,7 +63,7 @@ sections:
     summary: Publish a message without a path
     text: Stores the request as a message, which subscribers receive as `POST /`.
     access: callers with a key, where keys are asked for
-    parameters: [forwardCredentials]
+    parameters: [forwardCredentials, messageIdempotencyKey]
     body: *message
     responses: *published
     problems: *publishProblems
@@ -162,6 +168,14 @@ sections:
     responses:
       200: {text: "The subscription. `Lag` is the number of messages to deliver.", json: Subscription}
     problems: [bad-request, conflict, message-expired, unavailable, outcome-unknown]
+  - route: GET,HEAD /data/streams/{stream}/functions/{function}/replay
+    id: previewReplay
+    summary: Preview a replay
+    text: Returns what a replay would return, and changes nothing.
+    parameters: [from]
+    responses:
+      200: {text: The subscription as it would be., json: Subscription}
+    problems: [bad-request, conflict, message-expired, unavailable]
   - route: DELETE /data/streams/{stream}
     id: deleteStream
     summary: Delete a stream
@@ -217,7 +231,9 @@ schemas:
       MaxLength: How many messages are retained.
       EarliestMessageId: The ID of the oldest message.
       LatestMessageId: The ID of the newest message.
-      Generation: The first part of the message IDs. It changes when the stream is deleted and created again.
+      Generation: >-
+        The first part of the newest message's ID. It changes when the stream is deleted and created again, and with
+        the first message after a restore.
       Availability: Always `Available`.
       Namespace: The namespace of a private stream. It is empty for SlimFaas's own namespace and for a public stream.
       RetainedBytes: What the messages count against `QUEUE_STREAM_BYTES`.
@@ -256,3 +272,8 @@ schemas:
       FailedCount: The part of `PendingCount` that has failed permanently and is a dead letter.
       RunnableCount: "`Lag` without `FailedCount`."
       LastStatus: The status of the function's latest response, or null.
+      ExpiredByAgeCount: The part of `RetentionGapCount` that `SlimFaas/StreamMaxAge` has caused.
+      ExpiredByLengthCount: The part of `RetentionGapCount` that `SlimFaas/StreamMaxLength` has caused.
+      EvictedCount: The part of `RetentionGapCount` that consists of dead letters evicted for lack of space.
+      BlockedCount: The part of `Lag` that cannot start, because 1,000 earlier messages are unfinished.
+      DroppedCount: The number of unprocessed messages that a replay skips. Only in the response to a replay.

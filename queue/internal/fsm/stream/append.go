@@ -18,15 +18,17 @@ const (
 	DetailTooLarge             = "the message is larger than the capacity of streams (QUEUE_STREAM_BYTES)" // fsm.Invalid
 	DetailNotCreatedYet        = "the stream has not been created yet"                                     // fsm.Stale
 	DetailUploadIncomplete     = "some parts of the body are missing"                                      // fsm.Stale
+
+	DetailShareUsed = "publishers without an API key have used their share of streams (QUEUE_SHARE_PERCENT), and a " +
+		"subscriber has to catch up" // fsm.Full
+	DetailTooLargeForShare = "the message is larger than the share of streams for publishers without an API key " +
+		"(QUEUE_SHARE_PERCENT)" // fsm.Invalid
 )
 
 const (
 	// messageOverheadBytes is what a message counts against the capacity besides its payload and body. The capacity
 	// thus also limits the number of messages, and with it their memory.
 	messageOverheadBytes = 128
-	// backpressureMs is how long a message that a subscriber still needs is protected from its own stream's
-	// publishers when the capacity is used up.
-	backpressureMs = 60_000
 )
 
 // chargedBytes returns what a message counts against the capacity. body is nil unless it is stored in parts.
@@ -44,7 +46,7 @@ func fingerprintOf(id []byte) uint64 {
 
 // CheckAppend returns the result with which the state would refuse an append at the given time, or that of the
 // earlier append that it repeats. Otherwise it returns the zero Result.
-func (s *State) CheckAppend(command *wire.StreamCommand, payloadSize int, nowUnixMs int64) fsm.Result {
+func (s *State) CheckAppend(keys KeyFinder, command *wire.StreamCommand, payloadSize int, nowUnixMs int64) fsm.Result {
 	request, stream := command.GetAppend(), s.byName[command.GetStream()]
 	if len(request.GetId()) != len(raftcmd.ID{}) || request.GetBodySize() > math.MaxUint32 {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the message has no valid ID or size"}
@@ -54,8 +56,8 @@ func (s *State) CheckAppend(command *wire.StreamCommand, payloadSize int, nowUni
 		stream == nil && request.GetCreatePrivate() && !request.GetInternal():
 		return resultNoStream
 	case stream != nil:
-		if number, ok := stream.messages.recent[fingerprintOf(request.GetId())]; ok {
-			return fsm.Result{IsDuplicate: true, ID: raftcmd.ID(stream.generation), IssuedID: number}
+		if result, ok := stream.findDuplicate(keys, request); ok {
+			return result
 		}
 	case !request.GetCreate():
 		return fsm.Result{Code: fsm.Stale, Detail: DetailNotCreatedYet}
@@ -71,6 +73,8 @@ func (s *State) CheckAppend(command *wire.StreamCommand, payloadSize int, nowUni
 	switch {
 	case size > command.GetMaxBytes():
 		return fsm.Result{Code: fsm.Invalid, Detail: DetailTooLarge}
+	case command.GetVersion() >= Version2:
+		return s.checkCapacity(stream, command, size)
 	case stream != nil && s.usedBytes+size > command.GetMaxBytes() && s.isOldestProtected(stream, nowUnixMs) &&
 		s.pickVictim(stream, size) == stream:
 		return fsm.Result{Code: fsm.Full, Detail: DetailSubscribersBehind}
@@ -78,23 +82,9 @@ func (s *State) CheckAppend(command *wire.StreamCommand, payloadSize int, nowUni
 	return fsm.Result{}
 }
 
-// isOldestProtected reports whether the stream's oldest message is recent, and a subscriber has yet to process it.
-func (s *State) isOldestProtected(stream *Stream, nowUnixMs int64) bool {
-	if stream.messages.length == 0 || nowUnixMs-stream.messages.at(0).appendedAtMs >= backpressureMs {
-		return false
-	}
-	number := stream.first()
-	return slices.ContainsFunc(stream.subscriptions, func(sub *subscription) bool {
-		d := sub.deliveries[number]
-		return d != nil && d.state != fsm.Dead ||
-			sub.record.GetNext() == number && s.isAddressedTo(stream.messages.at(0), sub)
-	})
-}
-
-// appendMessage stores a message, whose payload is the last payloadSize bytes of the command. In the result, ID is
-// the stream's generation and IssuedID the message's number.
+// appendMessage stores a message, whose payload is the last payloadSize bytes of the command.
 func (a applier) appendMessage(command *wire.StreamCommand, payloadSize int) fsm.Result {
-	result := a.CheckAppend(command, payloadSize, a.entry.NowUnixMs())
+	result := a.CheckAppend(a.entry, command, payloadSize, a.entry.NowUnixMs())
 	if result != (fsm.Result{}) {
 		return result
 	}
@@ -111,12 +101,19 @@ func (a applier) appendMessage(command *wire.StreamCommand, payloadSize int) fsm
 	if stream == nil {
 		stream = a.createStream(command.GetStream(), request.GetCreatePrivate(), request.GetNamespace(), request.GetId())
 	}
+	a.startEraIfRestored(stream, command.GetSequenceFloor(), request.GetId())
 	if stream.messages.length == 0 {
 		a.entry.Notify(Changed{}) // the message is the next to expire
 	}
 	// Removing two messages for each new one also works off the excess after the limit was lowered.
 	a.trim(stream, stream.record.GetMaxLength()-1, 2)
-	a.evictFor(stream, chargedBytes(uint32(payloadSize), body), command.GetMaxBytes())
+	size := chargedBytes(uint32(payloadSize), body)
+	a.evictFor(stream, size, command.GetMaxBytes())
+	if request.GetAnonymousPercent() > 0 {
+		stream.setAnonymousBytes(stream.anonymousBytes() + size)
+	} else if a.isVersion2 {
+		stream.setAnonymousBytes(stream.anonymousBytes())
+	}
 
 	m := message{
 		payloadSeq: a.entry.PutCommandPayload(payloadSize), appendedAtMs: a.entry.NowUnixMs(),
@@ -131,12 +128,22 @@ func (a applier) appendMessage(command *wire.StreamCommand, payloadSize int) fsm
 	a.addMessage(stream, number, m, body)
 	a.entry.PutNew(recordKey(m.payloadSeq), a.encodeMessage(stream, number, &m, body))
 	a.markDirty(stream)
-	return fsm.Result{ID: raftcmd.ID(stream.generation), IssuedID: number}
+	if len(stream.subscriptions) == 0 {
+		stream.updateBacklog()
+	}
+	return stream.appendResult(number, a.storeKey(stream, request))
+}
+
+// appendResult returns the result for a stored message. ID is the generation in its ID, and IssuedID its number.
+func (s *Stream) appendResult(number uint64, detail string) fsm.Result {
+	generation := generationOf(s.generation, s.record.GetEras(), number)
+	return fsm.Result{ID: raftcmd.ID(generation), IssuedID: number, Detail: detail}
 }
 
 func (s *State) addMessage(stream *Stream, number uint64, m message, body *fsm.Body) {
 	stream.messages.push(number, m, body)
 	s.addUsage(stream, chargedBytes(m.payloadSize, body))
+	stream.addBacklog(chargedBytes(m.payloadSize, body))
 }
 
 func (s *State) addUsage(stream *Stream, bytes uint64) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // The window of a subscription. A change of these numbers changes the result of commands, and needs a new version of
@@ -17,7 +18,7 @@ const (
 	MaxQueuedDeliveries = 100
 	// MaxUnfinishedDeliveries is how many may be unfinished. The difference lets later messages pass those that are
 	// running, or that wait for a retry or a callback.
-	MaxUnfinishedDeliveries = 1000
+	MaxUnfinishedDeliveries = streams.WindowSize
 )
 
 // delivery is a call that delivers a message. It exists until the call has succeeded, was cancelled, or was dropped
@@ -40,6 +41,7 @@ type messageUse struct {
 	payloadSize uint32
 	body        *fsm.Body
 	deliveries  []*delivery   // in order of acceptance; never empty
+	unfinished  int           // the deliveries that are not dead letters
 	heldElement *list.Element // in stream.held; nil while the message is retained
 }
 
@@ -47,6 +49,9 @@ type messageUse struct {
 func (u *messageUse) hold() {
 	u.heldElement = u.stream.held.PushBack(u)
 	u.stream.heldBytes += chargedBytes(u.payloadSize, u.body)
+	if u.isNeeded() {
+		u.stream.backlog.heldBytes += chargedBytes(u.payloadSize, u.body)
+	}
 }
 
 func (d *delivery) isInProgress() bool {
@@ -97,7 +102,7 @@ func (a applier) fillWindow(stream *Stream, sub *subscription) {
 		if a.entry.AcceptOwnedCall(call) {
 			a.addDelivery(stream, sub, number, &call, fsm.Queued)
 		} else {
-			a.countGap(stream, sub)
+			a.countGap(stream, sub, "")
 		}
 	}
 }
@@ -129,6 +134,7 @@ func (s *State) addDelivery(stream *Stream, sub *subscription, number uint64, ca
 	}
 	d := &delivery{id: call.ID, function: call.Function, state: state, use: use, subscription: sub}
 	use.deliveries = append(use.deliveries, d)
+	use.countDelivery(state, 1)
 	s.deliveries[d.id] = d
 	if sub != nil {
 		sub.deliveries[number] = d
@@ -158,6 +164,8 @@ func (s *State) CallChanged(e *fsm.Entry, c *fsm.Call) {
 			sub.record.LastAcknowledged = d.use.number
 		}
 	}
+	d.use.countDelivery(c.State, 1)
+	d.use.countDelivery(d.state, -1)
 	d.state = c.State
 	s.touch(d.use.stream)
 	if c.State == fsm.Succeeded || c.State == fsm.Cancelled {
@@ -174,6 +182,7 @@ func (s *State) DeadLetterDropped(e *fsm.Entry, id raftcmd.ID) {
 func (a applier) removeDelivery(d *delivery) {
 	use, stream := d.use, d.use.stream
 	d.detach()
+	use.countDelivery(d.state, -1)
 	delete(a.deliveries, d.id)
 	a.touch(stream)
 	index := slices.Index(use.deliveries, d)

@@ -19,13 +19,15 @@ type storeKey struct {
 
 // node is a state machine with its store. Commands reach it through the encoding of the log.
 type node struct {
-	t        testing.TB
-	machine  *fsm.Machine
-	store    map[storeKey][]byte // nil if the records are not kept
-	nowMs    int64
-	session  uint64
-	maxBytes uint64
-	lastID   uint64
+	t             testing.TB
+	machine       *fsm.Machine
+	store         map[storeKey][]byte // nil if the records are not kept
+	nowMs         int64
+	session       uint64
+	maxBytes      uint64
+	lastID        uint64
+	version       uint32 // of the commands
+	sequenceFloor uint64
 }
 
 func newNode(t testing.TB) *node {
@@ -88,6 +90,8 @@ func (n *node) restart() *node {
 
 func (n *node) encode(c *wire.StreamCommand, payload []byte) raftcmd.Command {
 	c.MaxBytes, c.MaxStreams = n.maxBytes, 4
+	c.Version = n.version
+	c.SequenceFloor = n.sequenceFloor
 	command, err := EncodeCommand(c, payload)
 	if err != nil {
 		n.t.Fatal(err)

@@ -11,7 +11,7 @@ func (s *State) VisitPayloads(visit fsm.PayloadVisitor) {
 	for _, stream := range s.all {
 		visitMessage := func(number, payloadSeq uint64, body *fsm.Body) {
 			name := func() string {
-				return fmt.Sprintf("message %s of stream %s", stream.generation.MessageID(number), stream.record.GetName())
+				return fmt.Sprintf("message %s of stream %s", stream.Info().GenerationOf(number).MessageID(number), stream.record.GetName())
 			}
 			visit(payloadSeq, 0, name)
 			if body != nil {

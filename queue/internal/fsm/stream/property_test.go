@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -18,8 +19,9 @@ var namespaceOfFunction = map[string]string{"f": "", "g": "team"}
 
 // modelSubscription is what a subscription owes its function, without any notion of a window.
 type modelSubscription struct {
-	owed map[uint64]bool // the retained messages that are addressed to it and not done
-	gaps uint64
+	owed    map[uint64]bool // the retained messages that are addressed to it and not done
+	gaps    uint64
+	evicted uint64
 }
 
 // simulation applies random commands to two nodes, one of which restarts now and then, and compares them with each
@@ -46,7 +48,10 @@ func TestRandomCommandsAgreeWithModel(t *testing.T) {
 			}
 			s.maxBytes = []uint64{3000, 20_000, 1 << 20}[seed%3]
 			s.restarting = s.restart()
-			for range 400 {
+			for step := range 400 {
+				if step == []int{0, 150, 0, 400}[seed%4] { // the last node is upgraded
+					s.version = Version2
+				}
 				s.nowMs += s.random.Int64N(2000)
 				s.step(s.randomCommands())
 				if s.random.IntN(20) == 0 {
@@ -67,6 +72,9 @@ func (s *simulation) randomCommands() (commands []raftcmd.Command) {
 	case n < 20:
 		for range pick(r, 1, 1, 1, 3, 60) {
 			request := s.newAppend()
+			if s.version == Version2 {
+				request = s.newKeyedAppend(pick(r, "", "", "", strconv.Itoa(r.IntN(9))), pick[uint32](r, 0, 50))
+			}
 			request.Audience = pick(r, nil, nil, nil, new(""), new("team"))
 			if r.IntN(8) == 0 {
 				request.Parts, request.BodySize = 1, 300
@@ -138,11 +146,12 @@ func (s *simulation) step(commands []raftcmd.Command) {
 		}
 	}
 	s.checkStore()
+	s.checkBacklog()
 }
 
 func describeAll(state *State) (all []any) {
 	for _, stream := range state.all {
-		all = append(all, stream.Info(), stream.Subscriptions(), stream.heldBytes)
+		all = append(all, stream.Info(), stream.Subscriptions(), stream.heldBytes, stream.backlog)
 	}
 	return all
 }
@@ -164,7 +173,7 @@ func (s *simulation) checkSubscription(
 	isAddressed := func(audience *string) bool { return audience == nil || *audience == namespaceOfFunction[got.Function] }
 	model := s.subscriptions[sub.id]
 	if model == nil {
-		model = &modelSubscription{owed: map[uint64]bool{}, gaps: got.RetentionGapCount}
+		model = &modelSubscription{owed: map[uint64]bool{}, gaps: got.RetentionGapCount, evicted: got.GapsByCapacity}
 		s.subscriptions[sub.id] = model
 		for number := got.StartSequence; number <= info.Last; number++ {
 			m, _ := stream.Message(number)
@@ -188,7 +197,9 @@ func (s *simulation) checkSubscription(
 			continue
 		}
 		delete(model.owed, number)
-		if !wasDead[[2]uint64{sub.id, number}] {
+		mayGoOn := s.version == Version2 && s.maxBytes < 1<<20 && stream.uses[number] != nil &&
+			slices.ContainsFunc(stream.uses[number].deliveries, func(d *delivery) bool { return d.function == got.Function })
+		if !wasDead[[2]uint64{sub.id, number}] && !mayGoOn {
 			model.gaps++
 		}
 	}
@@ -202,6 +213,10 @@ func (s *simulation) checkSubscription(
 		s.t.Fatalf("%d messages were lost: %+v", model.gaps, got)
 	}
 	model.gaps = got.RetentionGapCount
+	if got.GapsByCapacity > model.evicted && !slices.Contains(slices.Collect(maps.Values(wasDead)), true) {
+		s.t.Fatalf("a message other than a dead letter was lost for lack of space: %+v", got)
+	}
+	model.evicted = got.GapsByCapacity
 	isCaughtUp := sub.record.GetNext() > info.Last
 	switch {
 	case got.AcknowledgedThrough >= firstOwed || got.AcknowledgedThrough+1 < info.First,
@@ -209,6 +224,42 @@ func (s *simulation) checkSubscription(
 		s.t.Fatalf("%d messages are owed, starting at %d: %+v", len(model.owed), firstOwed, got)
 	case !isCaughtUp && got.Active && sub.countByState[fsm.Queued] < MaxQueuedDeliveries:
 		s.t.Fatalf("the window has space: %+v", got)
+	}
+}
+
+// checkBacklog compares the running totals with the messages that subscribers need.
+func (s *simulation) checkBacklog() {
+	var total, anonymous uint64
+	for _, stream := range s.state().all {
+		sizes := map[uint64]uint64{}
+		for _, sub := range stream.subscriptions {
+			for number := sub.record.GetNext(); number <= stream.record.GetLast(); number++ {
+				m := stream.message(number)
+				sizes[number] = chargedBytes(m.payloadSize, stream.messages.bodies[m.payloadSeq])
+			}
+		}
+		for number, use := range stream.uses {
+			if slices.ContainsFunc(use.deliveries, func(d *delivery) bool { return d.state != fsm.Dead }) {
+				sizes[number] = chargedBytes(use.payloadSize, use.body)
+			}
+		}
+		want := backlog{from: stream.backlog.from}
+		for number, size := range sizes {
+			want.bytes += size
+			if number < stream.first() {
+				want.heldBytes += size
+			}
+		}
+		if stream.backlog != want {
+			s.t.Fatalf("the backlog is %+v, want %+v", stream.backlog, want)
+		}
+		total += want.bytes
+		anonymous += stream.anonymousBytes()
+	}
+	for _, state := range []*State{s.state(), s.restarting.state()} {
+		if state.backlogBytes != total || state.anonymousBytes != anonymous {
+			s.t.Fatalf("the totals are %d and %d, want %d and %d", state.backlogBytes, state.anonymousBytes, total, anonymous)
+		}
 	}
 }
 

@@ -22,7 +22,8 @@ type Info struct {
 	Name       string
 	Namespace  string // the owner of a private stream
 	Private    bool
-	Generation Generation
+	Generation Generation // identifies the stream; message IDs have GenerationOf
+	eras       []*wire.StreamEra
 	MaxAge     time.Duration
 	MaxLength  uint64
 	// The retained messages have the numbers First to Last. If there are none, First is Last+1.
@@ -56,6 +57,10 @@ type Subscription struct {
 	// recently at LastGapUnixMs.
 	RetentionGapCount uint64
 	LastGapUnixMs     int64
+	// The next three are the parts of RetentionGapCount whose cause is known. LastGapLimit names the latest cause.
+	GapsByAge, GapsByLength, GapsByCapacity uint64
+	LastGapLimit                            string
+	Blocked                                 uint64 // see Overflow
 	// Lag counts the retained messages that are not done, and Pending those of them that have had an attempt.
 	// WaitingForCallback, RetryScheduled and Failed are parts of Pending. Runnable is Lag without Failed.
 	Lag, Pending, WaitingForCallback, RetryScheduled, Failed, Runnable uint64
@@ -126,7 +131,7 @@ func (s *Stream) Info() Info {
 		Name: r.GetName(), Namespace: r.GetNamespace(), Private: r.GetPrivate(), Generation: s.generation,
 		MaxAge: time.Duration(r.GetMaxAgeMs()) * time.Millisecond, MaxLength: r.GetMaxLength(),
 		First: s.first(), Last: r.GetLast(), Count: uint64(s.messages.length), Bytes: s.usedBytes, Expired: r.GetExpired(),
-		Subscriptions: len(s.subscriptions),
+		Subscriptions: len(s.subscriptions), eras: r.GetEras(),
 	}
 	if info.Count > 0 {
 		info.OldestUnixMs, info.NewestUnixMs = s.message(info.First).appendedAtMs, s.message(info.Last).appendedAtMs
@@ -195,6 +200,8 @@ func (s *Stream) describe(sub *subscription) Subscription {
 		Function: r.GetFunction(), Active: !r.GetSuspended(), Generation: s.generation,
 		StartSequence: r.GetStart(), AcknowledgedThrough: firstOpen - 1, LastAcknowledged: r.GetLastAcknowledged(),
 		RetentionGapCount: r.GetGaps(), LastGapUnixMs: r.GetLastGapUnixMs(),
+		GapsByAge: r.GetGapsByAge(), GapsByLength: r.GetGapsByLength(), GapsByCapacity: r.GetGapsByCapacity(),
+		LastGapLimit: r.GetLastGapLimit(), Blocked: s.overflow(sub).Blocked,
 		Lag: lag, Pending: uint64(len(sub.deliveries) - sub.countByState[fsm.Queued]),
 		WaitingForCallback: uint64(sub.countByState[fsm.AwaitingCallback]),
 		RetryScheduled:     uint64(sub.countByState[fsm.Delayed]),

@@ -165,7 +165,8 @@ func encodeTag(stream *Stream, sub *subscription, number uint64) string {
 	for _, n := range [...]uint64{stream.id, sub.id, number, isPrivate} {
 		b = binary.AppendUvarint(b, n)
 	}
-	return string(append(append(b, stream.generation[:]...), stream.record.GetName()...))
+	generation := generationOf(stream.generation, stream.record.GetEras(), number)
+	return string(append(append(b, generation[:]...), stream.record.GetName()...))
 }
 
 func decodeTag(text string) (t tag, ok bool) {
@@ -180,6 +181,9 @@ func decodeTag(text string) (t tag, ok bool) {
 
 // LoadCalls implements fsm.CallOwner.
 func (s *State) LoadCalls(calls []fsm.Call) error {
+	for _, stream := range s.all {
+		stream.backlog.from = stream.first() // Load has counted every message
+	}
 	for _, c := range calls {
 		t, ok := decodeTag(c.Origin.Tag)
 		stream := s.streamByID(t.streamID)
@@ -201,6 +205,7 @@ func (s *State) LoadCalls(calls []fsm.Call) error {
 				s.addUsage(stream, chargedBytes(use.payloadSize, use.body))
 			}
 		}
+		stream.updateBacklog()
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
@@ -13,10 +15,14 @@ const (
 	evictionRun = 32
 )
 
-// NextSweep returns the time from which a sweep removes something, which may be in the past. ok is false if there
-// are no messages. maxBytes is the capacity of all streams.
-func (s *State) NextSweep(maxBytes uint64) (unixMs int64, ok bool) {
-	if s.usedBytes > maxBytes {
+// NextSweep returns the time from which a sweep like the given one changes something, which may be in the past. ok is
+// false if it never would.
+func (s *State) NextSweep(sweep *wire.StreamCommand) (unixMs int64, ok bool) {
+	maxBytes := sweep.GetMaxBytes()
+	if sweep.GetVersion() >= Version2 {
+		maxBytes = max(maxBytes, s.backlogBytes)
+	}
+	if s.usedBytes > maxBytes || s.needsNewEra(sweep.GetSequenceFloor()) {
 		return 0, true
 	}
 	for _, stream := range s.all {
@@ -49,11 +55,15 @@ func (a applier) sweep(nowUnixMs int64, maxBytes uint64) fsm.Result {
 	remaining := maxRemovalsPerCommand
 	for _, stream := range a.all {
 		for ; remaining > 0 && stream.messages.length > 0 && stream.oldestLeavesAt() <= nowUnixMs; remaining-- {
-			a.removeOldestMessage(stream)
+			limit := function.AnnotationStreamMaxAge
+			if uint64(stream.messages.length) > stream.record.GetMaxLength() {
+				limit = function.AnnotationStreamMaxLength
+			}
+			a.removeOldestMessage(stream, limit)
 		}
 	}
-	for ; remaining > 0 && a.usedBytes > maxBytes; remaining -= evictionRun {
-		a.evict(a.pickVictim(nil, 0), maxBytes)
+	for remaining > 0 && a.evict(maxBytes, nil, 0) {
+		remaining -= evictionRun
 	}
 	return fsm.Result{HasMore: remaining <= 0}
 }
@@ -61,60 +71,15 @@ func (a applier) sweep(nowUnixMs int64, maxBytes uint64) fsm.Result {
 // trim removes up to maxRemovals of the oldest messages, until the stream has no more than length.
 func (a applier) trim(stream *Stream, length uint64, maxRemovals int) {
 	for ; maxRemovals > 0 && uint64(stream.messages.length) > length; maxRemovals-- {
-		a.removeOldestMessage(stream)
-	}
-}
-
-// evictFor frees space for a new message of a stream. size must not exceed maxBytes. If the capacity has shrunk, it
-// frees only about twice the size, so that no single command takes long.
-func (a applier) evictFor(stream *Stream, size, maxBytes uint64) {
-	target := max(maxBytes-size, a.usedBytes-min(a.usedBytes, 2*size))
-	for a.usedBytes > target {
-		a.evict(a.pickVictim(stream, size), target)
-	}
-}
-
-// pickVictim returns the stream that loses messages when the capacity is used up: the largest one without
-// subscribers, or else the largest of all. The stream growing, if not nil, counts as larger by additionalBytes. The
-// result is nil if no stream uses any space.
-func (s *State) pickVictim(growing *Stream, additionalBytes uint64) (victim *Stream) {
-	var victimBytes uint64
-	for _, stream := range s.all {
-		if stream.usedBytes == 0 {
-			continue
-		}
-		bytes := stream.usedBytes
-		if stream == growing {
-			bytes += additionalBytes
-		}
-		switch isSubscribed := len(stream.subscriptions) > 0; {
-		case victim != nil && isSubscribed != (len(victim.subscriptions) > 0):
-			if !isSubscribed {
-				victim, victimBytes = stream, bytes
-			}
-		case bytes > victimBytes:
-			victim, victimBytes = stream, bytes
-		}
-	}
-	return victim
-}
-
-// evict removes up to evictionRun of a stream's oldest messages, until all streams use no more than targetBytes.
-// Dead letters whose messages have left the stream go only when they take more than half of the stream's space.
-func (a applier) evict(stream *Stream, targetBytes uint64) {
-	for n := 0; n < evictionRun && a.usedBytes > targetBytes && stream.usedBytes > 0; n++ {
-		if stream.heldBytes > stream.usedBytes/2 {
-			a.dropOldestHeld(stream)
-		} else {
-			a.removeOldestMessage(stream)
-		}
+		a.removeOldestMessage(stream, function.AnnotationStreamMaxLength)
 	}
 }
 
 // removeOldestMessage makes a stream's oldest message leave. Subscribers that have not processed it lose it, except
-// that a dead letter keeps its payload.
-func (a applier) removeOldestMessage(stream *Stream) {
+// that a dead letter keeps its payload. limit is the setting that requires it.
+func (a applier) removeOldestMessage(stream *Stream, limit string) {
 	number := stream.first()
+	stream.moveBacklog(max(stream.backlog.from, number+1))
 	m, body := stream.messages.pop(number)
 	a.entry.DeleteWithValue(recordKey(m.payloadSeq), a.encodeMessage(stream, number, &m, body))
 	a.touch(stream)
@@ -125,7 +90,7 @@ func (a applier) removeOldestMessage(stream *Stream) {
 		sub.record.Next++
 		sub.isDirty = true
 		if a.isAddressedTo(m, sub) {
-			a.countGap(stream, sub)
+			a.countGap(stream, sub, limit)
 		}
 	}
 	use := stream.uses[number]
@@ -136,30 +101,43 @@ func (a applier) removeOldestMessage(stream *Stream) {
 	use.hold()
 	for _, d := range slices.Clone(use.deliveries) {
 		if d.subscription != nil && d.state != fsm.Dead {
-			a.countGap(stream, d.subscription)
+			a.countGap(stream, d.subscription, limit)
 		}
 		a.abandon(d)
 	}
 }
 
-// dropOldestHeld removes the deliveries of the oldest message that has left the stream, which frees its payload.
-func (a applier) dropOldestHeld(stream *Stream) {
-	for _, d := range slices.Clone(stream.held.Front().Value.(*messageUse).deliveries) {
+// dropHeld removes the deliveries of a message that has left the stream, which frees its payload.
+func (a applier) dropHeld(use *messageUse) {
+	stream := use.stream
+	for _, d := range slices.Clone(use.deliveries) {
 		if !d.isInProgress() { // an abandoned attempt was counted when its message left
 			sub, _ := stream.findSubscription(d.function)
-			a.countGap(stream, sub)
+			a.countGap(stream, sub, settingCapacity)
 		}
 		a.entry.DropCall(d.id)
 	}
 }
 
-// countGap records that a subscriber has lost a message. sub is nil if the subscription has ended.
-func (a applier) countGap(stream *Stream, sub *subscription) {
+// countGap records that a subscriber has lost a message to a limit. sub is nil if the subscription has ended.
+func (a applier) countGap(stream *Stream, sub *subscription, limit string) {
 	stream.record.Expired++
 	a.markDirty(stream)
 	if sub != nil {
 		sub.record.Gaps++
 		sub.record.LastGapUnixMs, sub.isDirty = a.entry.NowUnixMs(), true
+	}
+	if sub == nil || !a.isVersion2 {
+		return
+	}
+	sub.record.LastGapLimit = limit
+	switch limit {
+	case function.AnnotationStreamMaxAge:
+		sub.record.GapsByAge++
+	case function.AnnotationStreamMaxLength:
+		sub.record.GapsByLength++
+	case settingCapacity:
+		sub.record.GapsByCapacity++
 	}
 }
 

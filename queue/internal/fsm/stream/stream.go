@@ -2,9 +2,9 @@
 // messages, each of which every subscribing function receives as an async call.
 //
 // A message's payload is stored once. A subscription is a position in its stream, and only the messages just behind
-// that position are calls, here called deliveries. A message leaves its stream by age, by the stream's length or by
-// the capacity of all streams, whoever has received it. Its payload stays for as long as a delivery needs it, such as
-// a dead letter.
+// that position are calls, here called deliveries. A message leaves its stream by age or by the stream's length,
+// whoever has received it, and for lack of space only if no subscriber loses it. Its payload stays for as long as a
+// delivery needs it, such as a dead letter.
 package stream
 
 import (
@@ -26,9 +26,13 @@ import (
 
 const kindNumber = 5
 
+// Version2 is the command version that evicts no unprocessed message, records the cause of each loss, and adds
+// idempotency keys, eras and skipping.
+const Version2 = 2
+
 // Kind registers the stream state machine. EncodeCommand builds its commands.
 var Kind = fsm.Kind{
-	Number: kindNumber, Name: "stream", Version: 1, SuppliesRemovedValues: true,
+	Number: kindNumber, Name: "stream", Version: Version2, SuppliesRemovedValues: true,
 	New: func() fsm.KindState {
 		return &State{byName: map[string]*Stream{}, deliveries: map[raftcmd.ID]*delivery{}}
 	},
@@ -41,6 +45,8 @@ type State struct {
 	all               []*Stream
 	deliveries        map[raftcmd.ID]*delivery
 	usedBytes         uint64 // the sum of Stream.usedBytes
+	backlogBytes      uint64 // the sum of Stream.backlog.bytes
+	anonymousBytes    uint64 // the sum of Stream.anonymousBytes
 	subscriptionCount int
 	audiences         []string  // the namespaces that message.audience refers to; the order may differ between nodes
 	touched           []*Stream // the streams that FinishEntry must visit
@@ -69,7 +75,8 @@ type Stream struct {
 	held      list.List
 	heldBytes uint64
 	usedBytes uint64 // the size of the retained messages, plus heldBytes
-	isTouched bool   // listed in State.touched
+	backlog   backlog
+	isTouched bool // listed in State.touched
 }
 
 // Changed notifies the machine's watchers that streams or subscriptions were added or removed, or that a sweep may be
@@ -79,7 +86,8 @@ type Changed struct{}
 // applier applies a change to the State.
 type applier struct {
 	*State
-	entry *fsm.Entry
+	entry      *fsm.Entry
+	isVersion2 bool // of the command
 }
 
 // EncodeCommand returns the Raft command for c. payload is that of the message to append, or nil.
@@ -90,7 +98,9 @@ func EncodeCommand(c *wire.StreamCommand, payload []byte) (raftcmd.Command, erro
 	if err != nil {
 		return nil, fmt.Errorf("encoding a stream command: %w", err)
 	}
-	return raftcmd.KindCommand{Kind: kindNumber, Body: append(body, payload...)}, nil
+	return raftcmd.KindCommand{
+		Kind: kindNumber, Body: append(body, payload...), NeedsVersion8: c.GetVersion() >= Version2,
+	}, nil
 }
 
 // decodeCommand is the inverse of EncodeCommand. The payload is the last payloadSize bytes of body.
@@ -111,7 +121,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if !ok {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
-	a, stream := applier{State: s, entry: e}, s.byName[command.GetStream()]
+	a := applier{State: s, entry: e, isVersion2: command.GetVersion() >= Version2}
+	stream := s.byName[command.GetStream()]
 	if expected := command.GetGeneration(); len(expected) > 0 &&
 		(stream == nil || string(expected) != string(stream.generation[:])) {
 		return resultNoStream
@@ -125,11 +136,16 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return a.unsubscribe(stream, command.GetFunction())
 	case *wire.StreamCommand_Replay:
 		return a.replay(stream, command)
+	case *wire.StreamCommand_Skip:
+		return a.skip(command.GetFunction(), op.Skip)
 	case *wire.StreamCommand_Delete:
 		return a.deleteStream(stream)
 	case *wire.StreamCommand_SweepUnixMs:
 		if command.GetStream() != "" {
 			return a.deleteIfUnused(stream, op.SweepUnixMs)
+		}
+		for _, stream := range a.all {
+			a.startEraIfRestored(stream, command.GetSequenceFloor(), command.GetSeed())
 		}
 		return a.sweep(op.SweepUnixMs, command.GetMaxBytes())
 	}
@@ -171,7 +187,7 @@ func (a applier) createStream(name string, private bool, namespace string, seed 
 func (s *State) addStream(id uint64, record *wire.StreamRecord) *Stream {
 	stream := &Stream{
 		storedRecord: storedRecord{id: id}, state: s, record: record, generation: Generation(record.GetGeneration()),
-		uses: map[uint64]*messageUse{},
+		uses: map[uint64]*messageUse{}, backlog: backlog{from: 1},
 	}
 	s.all = append(s.all, stream)
 	if !record.GetDeleted() {
@@ -240,6 +256,7 @@ func (s *State) FinishEntry(e *fsm.Entry) {
 			a.fillWindow(stream, sub)
 			sub.saveIfDirty(e, recordSubscription, sub.record)
 		}
+		stream.updateBacklog()
 		stream.isTouched = false
 		if stream.record.GetDeleted() && stream.messages.length == 0 && len(stream.uses) == 0 {
 			stream.deleteRecord(e)

@@ -13,7 +13,7 @@ func (n *node) subscribe(name, function string, maxLength uint64) {
 	n.apply(n.subscribeCommand(name, function, &wire.StreamSubscribe{MaxAgeMs: 3_600_000, MaxLength: maxLength}))
 }
 
-func TestEvictionOrderAndBackpressure(t *testing.T) {
+func TestVersion1EvictionOrderAndBackpressure(t *testing.T) {
 	n := newNode(t)
 	n.maxBytes = 10_000
 	n.subscribe("large", "f", 100)
@@ -118,7 +118,7 @@ func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 		}
 	}
 	if sub, _ := n.state().Stream("s").Subscription("f"); sub.RetryScheduled != MaxUnfinishedDeliveries ||
-		sub.Lag != 2*MaxUnfinishedDeliveries {
+		sub.Lag != 2*MaxUnfinishedDeliveries || n.state().Overflows()["f"] != (Overflow{Blocked: MaxUnfinishedDeliveries}) {
 		t.Errorf("the subscription is %+v", sub)
 	}
 }
@@ -154,6 +154,9 @@ func FuzzApply(f *testing.F) {
 	seeds := newNode(f)
 	f.Add(seeds.appendCommand("s", seeds.newAppend(), 3).(raftcmd.KindCommand).Body)
 	f.Add(seeds.subscribeCommand("s", "g", &wire.StreamSubscribe{MaxAgeMs: 1, MaxLength: 1}).(raftcmd.KindCommand).Body)
+	seeds.version = Version2
+	seeds.sequenceFloor = 1000
+	f.Add(seeds.appendCommand("s", seeds.newKeyedAppend("k", 50), 3).(raftcmd.KindCommand).Body)
 	f.Add([]byte{0xff})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		n := newNode(t)

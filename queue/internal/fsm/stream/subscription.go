@@ -98,6 +98,7 @@ func (a applier) startSubscription(
 		StartedUnixMs: a.entry.NowUnixMs(), Start: start, Next: start,
 	})
 	sub.isDirty = true
+	stream.updateBacklog()
 	a.touch(stream)
 	return sub
 }
@@ -149,35 +150,6 @@ func (a applier) endSubscription(stream *Stream, sub *subscription) {
 	_, index := stream.findSubscription(sub.record.GetFunction())
 	stream.subscriptions = slices.Delete(stream.subscriptions, index, index+1)
 	a.subscriptionCount--
+	stream.updateBacklog()
 	sub.deleteRecord(a.entry)
-}
-
-// replay replaces a subscription with one that starts at another message. The result is fsm.Stale if that message
-// has left the stream.
-func (a applier) replay(stream *Stream, command *wire.StreamCommand) fsm.Result {
-	if stream == nil {
-		return resultNoStream
-	}
-	previous, _ := stream.findSubscription(command.GetFunction())
-	start, last := command.GetReplay().GetNumber(), stream.record.GetLast()
-	switch {
-	case previous == nil:
-		return resultNoSubscription
-	case previous.record.GetSuspended():
-		return fsm.Result{Code: fsm.Conflict, Detail: "the function's subscription disagrees with the stream's visibility"}
-	case start == 0:
-		// The times need not ascend, because the clock may have been set back.
-		start = stream.first()
-		for start <= last && stream.message(start).appendedAtMs < command.GetReplay().GetUnixMs() {
-			start++
-		}
-	case start < stream.first():
-		return fsm.Result{Code: fsm.Stale, Detail: "the message has left the stream"}
-	case start > last+1:
-		return fsm.Result{Code: fsm.Invalid, Detail: "the position is beyond the end of the stream"}
-	}
-	a.endSubscription(stream, previous)
-	sub := a.startSubscription(stream, command, previous.record.GetSettings(), start)
-	sub.record.Gaps, sub.record.LastGapUnixMs = previous.record.GetGaps(), previous.record.GetLastGapUnixMs()
-	return fsm.Result{}
 }

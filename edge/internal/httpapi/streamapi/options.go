@@ -1,0 +1,64 @@
+package streamapi
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"hash"
+	"net/http"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// parseIdempotencyKey returns the request's Idempotency-Key, or "" if it has no valid one.
+func parseIdempotencyKey(header http.Header) (string, error) {
+	values := header[message.HeaderIdempotencyKey]
+	if values == nil {
+		return "", nil
+	}
+	options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: values})
+	if err != nil {
+		return "", err
+	}
+	return options.IdempotencyKey, nil
+}
+
+// hashKey returns wire.PublishMessage.Key. It covers who the publisher is, so that nobody can suppress a message by
+// publishing it first to other subscribers or with fewer permissions. bodyHash is nil if the body is in stored.
+func hashKey(key, keyHolder string, m *wire.PublishMessage, stored *wire.StoredRequest, bodyHash hash.Hash) []byte {
+	fingerprint := message.Fingerprint(stored)
+	if bodyHash != nil {
+		fingerprint = message.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
+	}
+	caller := m.GetCaller()
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, keyHolder, caller.GetNamespace(),
+		caller.GetInNamespace(), stored.GetPublisher().GetExternal()))
+	return sum[:]
+}
+
+// reportKey tells the publisher of a stored message what became of its Idempotency-Key. outcome comes from the queue.
+func reportKey(w http.ResponseWriter, outcome string, parseErr error) {
+	const format = "Idempotency-Key is ignored, so a retry would publish the message again: %v"
+	switch {
+	case parseErr != nil:
+		httpapi.AddWarning(w, format, parseErr)
+	case outcome == wire.PublishKeyRepeated:
+		httpapi.MarkDuplicate(w)
+	case outcome == wire.PublishKeyOverQuota:
+		httpapi.AddWarning(w, format, "streams have reached their quota of keys (QUEUE_MAX_IDEMPOTENCY_KEYS)")
+	case outcome != wire.PublishKeyStored:
+		httpapi.AddWarning(w, format, "a queue node runs an older release")
+	}
+}
+
+// warnAboutCallOptions names the options of async calls that a publisher has set.
+func warnAboutCallOptions(w http.ResponseWriter, header http.Header) {
+	for _, name := range [...]string{message.HeaderDelay, message.HeaderMaxAge, message.HeaderKeepResult} {
+		if header[name] != nil {
+			httpapi.AddWarning(w, "%s is ignored: it applies to async calls, not to stream messages",
+				strings.Replace(name, "Slimfaas", "SlimFaas", 1))
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package stream
+
+import (
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// CheckReplay returns the number of the message at which a replay would start. The result's Count is the number of
+// unprocessed messages before it, which the function would not get. Its code is fsm.Stale if the message has left the
+// stream.
+func (s *Stream) CheckReplay(function string, from *wire.StreamRewind) (start uint64, result fsm.Result) {
+	sub, _ := s.findSubscription(function)
+	start = from.GetNumber()
+	last := s.record.GetLast()
+	switch {
+	case sub == nil:
+		return 0, resultNoSubscription
+	case sub.record.GetSuspended():
+		return 0, fsm.Result{Code: fsm.Conflict, Detail: "the function's subscription disagrees with the stream's visibility"}
+	case start == 0:
+		// The times need not ascend, because the clock may have been set back.
+		start = s.first()
+		for start <= last && s.message(start).appendedAtMs < from.GetUnixMs() {
+			start++
+		}
+	case start < s.first():
+		return 0, fsm.Result{Code: fsm.Stale, Detail: "the message has left the stream"}
+	case start > last+1:
+		return 0, fsm.Result{Code: fsm.Invalid, Detail: "the position is beyond the end of the stream"}
+	}
+	for number, d := range sub.deliveries {
+		if number < start && d.state != fsm.Dead {
+			result.Count++
+		}
+	}
+	for number := sub.record.GetNext(); number < start; number++ {
+		if s.state.isAddressedTo(s.message(number), sub) {
+			result.Count++
+		}
+	}
+	return start, result
+}
+
+// replay replaces a subscription with one that starts at another message.
+func (a applier) replay(stream *Stream, command *wire.StreamCommand) fsm.Result {
+	if stream == nil {
+		return resultNoStream
+	}
+	start, result := stream.CheckReplay(command.GetFunction(), command.GetReplay())
+	if result.Code != fsm.OK {
+		return result
+	}
+	previous, _ := stream.findSubscription(command.GetFunction())
+	a.endSubscription(stream, previous)
+	record := a.startSubscription(stream, command, previous.record.GetSettings(), start).record
+	record.Gaps = previous.record.GetGaps()
+	record.LastGapUnixMs = previous.record.GetLastGapUnixMs()
+	if a.isVersion2 {
+		record.GapsByAge = previous.record.GetGapsByAge()
+		record.GapsByLength = previous.record.GetGapsByLength()
+		record.GapsByCapacity = previous.record.GetGapsByCapacity()
+		record.LastGapLimit = previous.record.GetLastGapLimit()
+	}
+	return fsm.Result{}
+}
+
+// skip advances a function's subscriptions past up to limit messages that are not calls yet, and counts them.
+func (a applier) skip(function string, limit uint64) (result fsm.Result) {
+	for _, stream := range a.all {
+		sub, _ := stream.findSubscription(function)
+		if sub == nil {
+			continue
+		}
+		for ; result.Count < limit && sub.record.GetNext() <= stream.record.GetLast(); sub.record.Next++ {
+			if a.isAddressedTo(stream.message(sub.record.GetNext()), sub) {
+				result.Count++
+			}
+		}
+		sub.isDirty = true
+		a.touch(stream)
+	}
+	return result
+}
