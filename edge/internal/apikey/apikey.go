@@ -34,6 +34,9 @@ const (
 	maxKeyLength = 512
 )
 
+var errNoKeys = errors.New(
+	"the file contains no keys: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE")
+
 // holdersByHash maps the SHA-256 hash of each key to the name of its holder. Keys are looked up by hash, so
 // that the duration of a lookup reveals nothing about them.
 type holdersByHash map[[sha256.Size]byte]string
@@ -44,6 +47,7 @@ type Keys struct {
 	log           *slog.Logger
 	holders       atomic.Pointer[holdersByHash]
 	loadedContent string // the file as last loaded; used only by reload
+	hadNoKeys     bool   // the previous reload found no keys in the file
 }
 
 // Open loads a key file. If file is empty, it returns nil and no error.
@@ -60,8 +64,10 @@ func Open(file string, log *slog.Logger) (*Keys, error) {
 }
 
 // reload reads the file and, if its content has changed, replaces the keys. After an error, the previous keys
-// stay in use.
+// stay in use. A file without keys revokes them all if it is seen twice in a row, because a file that is being
+// rewritten is empty for a moment.
 func (k *Keys) reload() (changed bool, err error) {
+	defer func() { k.hadNoKeys = errors.Is(err, errNoKeys) }()
 	raw, err := os.ReadFile(k.path)
 	if err != nil {
 		return false, fmt.Errorf("reading API keys: %w", err)
@@ -70,7 +76,9 @@ func (k *Keys) reload() (changed bool, err error) {
 		return false, nil
 	}
 	holders, diagnostics, err := parse(string(raw))
-	if err != nil {
+	if errors.Is(err, errNoKeys) && k.hadNoKeys {
+		k.log.Warn("all API keys are revoked; add a key before the edge restarts", "file", k.path)
+	} else if err != nil {
 		return false, fmt.Errorf("reading API keys: %s: %w", k.path, err)
 	}
 	for _, text := range diagnostics.warnings {
@@ -144,8 +152,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		holders[keyHash], lineNumberByHash[keyHash] = name, lineNumber
 	}
 	if len(errs) == 0 && len(holders) == 0 && len(diagnostics.skipReasons) == 0 {
-		errs = append(errs, errors.New(
-			"the file contains no keys: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
+		errs = append(errs, errNoKeys)
 	}
 	return holders, diagnostics, errors.Join(errs...)
 }
