@@ -3179,7 +3179,10 @@ type TryResult struct {
 	Answer       []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer: whole if the grant asked for it, otherwise the start of a failure
 	// refused means that an access rule forbids the delivery, so the call becomes a dead letter whatever the function's
 	// retry settings are. For older leaders, the result also has the status 403.
-	Refused       bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
+	// unsent, with NO_ANSWER, means that the edge could not connect to the replica. The leader decides whether the
+	// attempt counts; an older one always counts it.
+	Unsent        bool `protobuf:"varint,40,opt,name=unsent,proto3" json:"unsent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3266,6 +3269,13 @@ func (x *TryResult) GetAnswer() []byte {
 func (x *TryResult) GetRefused() bool {
 	if x != nil {
 		return x.Refused
+	}
+	return false
+}
+
+func (x *TryResult) GetUnsent() bool {
+	if x != nil {
+		return x.Unsent
 	}
 	return false
 }
@@ -9355,6 +9365,7 @@ type FunctionDemand struct {
 	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
 	// abandoned counts the awaiting calls whose process has ended. They do not count for working_replicas.
 	Abandoned     uint64 `protobuf:"varint,31,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Stall         *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, if no call is due, or from an older node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9487,6 +9498,82 @@ func (x *FunctionDemand) GetAbandoned() uint64 {
 	return 0
 }
 
+func (x *FunctionDemand) GetStall() *Stall {
+	if x != nil {
+		return x.Stall
+	}
+	return nil
+}
+
+// Stall describes the time for which a function has had due calls without completing one, however short it is.
+type Stall struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	DurationMs       uint64                 `protobuf:"varint,1,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Cause            string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`                          // one of the Stall constants in attempts.go
+	LastError        string                 `protobuf:"bytes,3,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"` // of the attempt that shows the cause, if any
+	AttemptTimeoutMs uint64                 `protobuf:"varint,4,opt,name=attempt_timeout_ms,json=attemptTimeoutMs,proto3" json:"attempt_timeout_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Stall) Reset() {
+	*x = Stall{}
+	mi := &file_slimfaas_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stall) ProtoMessage() {}
+
+func (x *Stall) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stall.ProtoReflect.Descriptor instead.
+func (*Stall) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *Stall) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *Stall) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Stall) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+func (x *Stall) GetAttemptTimeoutMs() uint64 {
+	if x != nil {
+		return x.AttemptTimeoutMs
+	}
+	return 0
+}
+
 // FactsChanged announces that overrides have changed. If it is lost, the next poll finds the change.
 type FactsChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9497,7 +9584,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9596,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9609,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9543,7 +9630,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9555,7 +9642,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9568,7 +9655,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9594,7 +9681,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9606,7 +9693,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9619,7 +9706,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9684,7 +9771,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9696,7 +9783,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9709,7 +9796,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9749,7 +9836,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9761,7 +9848,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9774,7 +9861,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9832,7 +9919,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9844,7 +9931,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9857,7 +9944,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9898,7 +9985,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9910,7 +9997,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9923,7 +10010,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -9983,7 +10070,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9995,7 +10082,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10008,7 +10095,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -10067,7 +10154,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10079,7 +10166,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10092,7 +10179,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10130,7 +10217,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10142,7 +10229,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10155,7 +10242,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10397,7 +10484,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bWithdraw\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xea\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x82\x02\n" +
 	"\tTryResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x121\n" +
@@ -10406,7 +10493,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12$\n" +
 	"\x0eretry_after_ms\x18\x06 \x01(\x04R\fretryAfterMs\x12\x16\n" +
 	"\x06answer\x18\a \x01(\fR\x06answer\x12\x18\n" +
-	"\arefused\x18\x1e \x01(\bR\arefused\"X\n" +
+	"\arefused\x18\x1e \x01(\bR\arefused\x12\x16\n" +
+	"\x06unsent\x18( \x01(\bR\x06unsent\"X\n" +
 	"\tResultAck\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12%\n" +
@@ -10898,7 +10986,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\xaf\x03\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\xd9\x03\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -10916,7 +11004,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"busyStatus\x12\x1e\n" +
 	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\x12)\n" +
 	"\x10working_replicas\x18\x1e \x03(\tR\x0fworkingReplicas\x12\x1c\n" +
-	"\tabandoned\x18\x1f \x01(\x04R\tabandoned\"$\n" +
+	"\tabandoned\x18\x1f \x01(\x04R\tabandoned\x12(\n" +
+	"\x05stall\x18( \x01(\v2\x12.slimfaas.v1.StallR\x05stall\"\x8b\x01\n" +
+	"\x05Stall\x12\x1f\n" +
+	"\vduration_ms\x18\x01 \x01(\x04R\n" +
+	"durationMs\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\x03 \x01(\tR\tlastError\x12,\n" +
+	"\x12attempt_timeout_ms\x18\x04 \x01(\x04R\x10attemptTimeoutMs\"$\n" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
@@ -11088,7 +11184,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11218,23 +11314,24 @@ var file_slimfaas_proto_goTypes = []any{
 	(*StreamProblem)(nil),        // 125: slimfaas.v1.StreamProblem
 	(*LateSchedule)(nil),         // 126: slimfaas.v1.LateSchedule
 	(*FunctionDemand)(nil),       // 127: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 128: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 129: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 130: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 131: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 132: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 133: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 134: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 135: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 136: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 137: slimfaas.v1.EventResult
-	nil,                          // 138: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 139: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 140: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 141: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 142: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 143: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 144: slimfaas.v1.ReadFileRequest
+	(*Stall)(nil),                // 128: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 129: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 130: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 131: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 132: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 133: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 134: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 135: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 136: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 137: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 138: slimfaas.v1.EventResult
+	nil,                          // 139: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 140: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 141: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 142: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 143: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 144: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 145: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -11251,11 +11348,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	139, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	140, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	140, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	141, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	141, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	142, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -11327,7 +11424,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	101, // 87: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
 	102, // 88: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
 	10,  // 89: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	138, // 90: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	139, // 90: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
 	96,  // 91: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
 	96,  // 92: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
 	105, // 93: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
@@ -11351,64 +11448,65 @@ var file_slimfaas_proto_depIdxs = []int32{
 	127, // 111: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
 	83,  // 112: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
 	126, // 113: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	142, // 114: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	143, // 114: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
 	125, // 115: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	131, // 116: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	75,  // 117: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	143, // 118: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	135, // 119: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	137, // 120: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	12,  // 121: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	31,  // 122: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	29,  // 123: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	51,  // 124: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	53,  // 125: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	59,  // 126: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	61,  // 127: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	63,  // 128: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	55,  // 129: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	57,  // 130: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	66,  // 131: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	72,  // 132: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	73,  // 133: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	39,  // 134: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	139, // 135: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	144, // 136: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	106, // 137: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	84,  // 138: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	86,  // 139: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	87,  // 140: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	88,  // 141: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	90,  // 142: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	92,  // 143: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 144: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	32,  // 145: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	30,  // 146: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	52,  // 147: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	54,  // 148: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	60,  // 149: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	62,  // 150: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	64,  // 151: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	56,  // 152: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	58,  // 153: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	67,  // 154: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	124, // 155: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	74,  // 156: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	40,  // 157: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	141, // 158: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	40,  // 159: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	107, // 160: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	85,  // 161: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	89,  // 162: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 163: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 164: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 165: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	93,  // 166: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	144, // [144:167] is the sub-list for method output_type
-	121, // [121:144] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	128, // 116: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	132, // 117: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	75,  // 118: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	144, // 119: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	136, // 120: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	138, // 121: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	12,  // 122: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	31,  // 123: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	29,  // 124: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	51,  // 125: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	53,  // 126: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	59,  // 127: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	61,  // 128: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	63,  // 129: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	55,  // 130: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	57,  // 131: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	66,  // 132: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	72,  // 133: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	73,  // 134: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	39,  // 135: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	140, // 136: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	145, // 137: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	106, // 138: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	84,  // 139: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	86,  // 140: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	87,  // 141: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	88,  // 142: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	90,  // 143: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	92,  // 144: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 145: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	32,  // 146: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	30,  // 147: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	52,  // 148: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	54,  // 149: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	60,  // 150: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	62,  // 151: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	64,  // 152: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	56,  // 153: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	58,  // 154: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	67,  // 155: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	124, // 156: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	74,  // 157: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	40,  // 158: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	142, // 159: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	40,  // 160: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	107, // 161: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	85,  // 162: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	89,  // 163: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 164: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 165: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 166: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	93,  // 167: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	145, // [145:168] is the sub-list for method output_type
+	122, // [122:145] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -11458,15 +11556,15 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_End)(nil),
 	}
 	file_slimfaas_proto_msgTypes[87].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[119].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[120].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[121].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   128,
+			NumMessages:   129,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

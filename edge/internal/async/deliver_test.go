@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -163,7 +164,7 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 	}
 }
 
-func TestRefusedConnectionCountsAsAttempt(t *testing.T) {
+func TestRefusedConnectionIsReportedAsUnsent(t *testing.T) {
 	t.Parallel()
 	queue := newFakeQueue(t)
 	edge := startEdge(t, queue)
@@ -171,7 +172,36 @@ func TestRefusedConnectionCountsAsAttempt(t *testing.T) {
 	stream := queue.nextStream().sendWelcome(1)
 	grant := newGrant(t, 1, postRequest("/"))
 	stream.sendGrant(grant)
-	checkResult(t, stream.awaitResult(), grant, outcomeNoResponse, 0, "connection refused")
+	result := stream.awaitResult()
+	if !result.GetUnsent() {
+		t.Error("the attempt is not marked as unsent")
+	}
+	result.Unsent = false // as an older leader sees it
+	checkResult(t, result, grant, outcomeNoResponse, 0, "connection refused")
+}
+
+// The edge repeats a GET whose connection closes. If the refusal of that repeat made the attempt unsent, a GET that
+// crashes its function would be retried for ever.
+func TestGetThatCrashesReplicaWasSent(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(nil)
+	server.Config.Handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		_ = server.Listener.Close()
+		panic(http.ErrAbortHandler)
+	})
+	server.Start()
+	defer server.Close()
+	queue := newFakeQueue(t)
+	edge := startEdge(t, queue)
+	edge.setReplica(server.Listener.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
+	stream := queue.nextStream().sendWelcome(1)
+	grant := newGrant(t, 1, &wire.StoredRequest{Method: http.MethodGet, Path: "/"})
+	stream.sendGrant(grant)
+	result := stream.awaitResult()
+	checkResult(t, result, grant, outcomeNoResponse, 0, wire.ReasonConnectionClosed)
+	if result.GetUnsent() {
+		t.Error("the attempt is marked as unsent")
+	}
 }
 
 // A released attempt is given back to the queue without counting against the call's attempts.

@@ -122,13 +122,10 @@ func (d *Deliverer) sendRequest(
 			// A single-threaded server may be too busy to answer its health checks as well.
 			return notAttemptedResult(a, "the replica was busy and became unready before it accepted the connection")
 		}
-		if errors.Is(context.Cause(ctx), errStopped) {
-			return noResponseResult(a, errStopped.Error())
-		}
-		if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
-			return noResponseResult(a, notice)
-		}
-		return noResponseResult(a, message.DescribeError(err, attemptTimeout(grant), "DefaultAsync"))
+		result := noResponseResult(a, explainNoResponse(ctx, lease, err, attemptTimeout(grant)))
+		// An unsent call keeps its place, so one for a further port that stays closed would hold up all others.
+		result.Unsent = message.IsDialError(err) && (!lease.UsesSecondaryPort() || lease.Function.MayBeRestarting())
+		return result
 	}
 	lease.MarkResponded()
 	// ANSWERED means that the function responded, with any status. Answer, below, is the response to store.
@@ -146,6 +143,17 @@ func (d *Deliverer) sendRequest(
 		}
 	}
 	return result
+}
+
+// explainNoResponse returns the reason to store for an attempt that has failed with err.
+func explainNoResponse(ctx context.Context, lease *replica.Lease, err error, timeout time.Duration) string {
+	if errors.Is(context.Cause(ctx), errStopped) {
+		return errStopped.Error()
+	}
+	if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
+		return notice
+	}
+	return message.DescribeError(err, timeout, "DefaultAsync")
 }
 
 // leaseReplica reserves (leases) the named replica for an attempt, and reports whether it succeeded. If this

@@ -178,9 +178,9 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return "connection reset by the function"
+		return wire.ReasonConnectionReset
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "the function closed the connection without a response"
+		return wire.ReasonConnectionClosed
 	case errors.As(err, &dnsErr):
 		return "the replica's host name was not found"
 	}

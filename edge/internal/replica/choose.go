@@ -275,6 +275,9 @@ func (l *Lease) MarkResponded() {
 	}
 }
 
+// UsesSecondaryPort reports whether the call is for another port than the replica's main one.
+func (l *Lease) UsesSecondaryPort() bool { return l.usesSecondaryPort }
+
 // MarkDialFailed records a failed dial, and suspects the replica so that others are preferred for a while.
 //
 // If refused is false, the dial timed out, and the replica's dialLimiter caps concurrent dials. If it is

@@ -51,6 +51,7 @@ type assigner struct {
 	expiryTrackedCalls  map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
 	nextCallExpiryAt    time.Time                 // when the earliest of callExpiries is due, on the monotonic clock
 	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
+	hadSucceeded        map[string]bool           // by function: a call had succeeded before this node became leader
 	// pauses tracks when operators have paused functions, because that time does not count toward a call's
 	// age.
 	pauses pauseTracker
@@ -92,6 +93,7 @@ func newAssigner(
 		expiryTrackedCalls:  map[raftcmd.ID]struct{}{},
 		callExpiries:        priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
 		firstBusyResponseAt: map[raftcmd.ID]time.Time{},
+		hadSucceeded:        map[string]bool{},
 		demandReportUrgent:  true,
 		limits:              limits,
 		uploads:             newUploadTracker(m, now, limits.UploadIdleTimeout),
@@ -106,6 +108,9 @@ func newAssigner(
 	a.syncSlots = newSyncSlots(a.sessions)
 	for _, override := range m.Overrides() {
 		a.pauses.applyOverride(override)
+	}
+	for _, f := range m.Counters() {
+		a.hadSucceeded[f.Function] = f.Succeeded > 0
 	}
 	for c := range m.UnfinishedCalls() {
 		a.onCallChanged(fsm.Change{Call: c}, now, true)
@@ -153,6 +158,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	q := a.getOrCreateQueue(c.Call.Function, now)
 	a.updateCounts(q, c)
 	a.trackExpiry(c.Call, now)
+	q.updateHistory(&c.Call, isInitialLoad)
 	currentAttempt := a.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
@@ -180,16 +186,20 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 			pending.seq = c.Call.Seq // not queued: the Grant follows in the same log entry, unless it is rolled back
 			return
 		}
-		q.dueCalls.Push(queuedCall{c.Call.Seq, c.Call.ID})
+		q.pushDue(queuedCall{c.Call.Seq, c.Call.ID})
 		a.markRunnable(q)
 	case fsm.Delayed:
 		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
 		a.promoteDueCalls(q, now)
 	default:
 		delete(a.firstBusyResponseAt, c.Call.ID)
+		if c.Call.State == fsm.Succeeded || (c.Call.State == fsm.Dead && currentAttempt != nil) {
+			q.stall = stall{}
+		}
 		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Delayed) {
 			if pending := a.pendingGrants[c.Call.ID]; pending == nil {
 				q.markCancelled(c.Call.Seq)
+				a.markRunnable(q) // a replica may have been reserved for the call
 			}
 		}
 	}
@@ -206,7 +216,7 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 		delete(a.pendingGrants, c.ID)
 		att.spec, att.holdsSlot, att.countsAsLoad, att.isDirectGrant = pending.spec, true, true, pending.isDirectGrant
 	} else {
-		q.acquireSlot(c.Replica)
+		q.acquireSlot(c.Replica, c.Seq)
 		att.holdsSlot = true
 		if att.session != nil {
 			att.session.load++
@@ -216,7 +226,7 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	if att.spec == nil {
 		a.attemptsWithoutSpec++
 	}
-	// updateThrottle uses this to tell whether the replica has given non-busy responses since the attempt
+	// tightenThrottle uses this to tell whether the replica has given non-busy responses since the attempt
 	// began.
 	att.responseCountAtStart = q.nonBusyResponseCount(att.Replica)
 	a.attempts[c.ID] = att
@@ -252,14 +262,14 @@ func (a *assigner) onAwaitingCallback(q *functionQueue, att *attempt, c fsm.Call
 		if att.spec == nil {
 			a.attemptsWithoutSpec++
 		}
-		q.acquireSlot(c.Replica)
+		q.acquireSlot(c.Replica, c.Seq)
 		a.attempts[c.ID] = att
 	} else {
 		a.detachFromSession(att, c)
 	}
 	att.Call, att.finishCommand, att.timeoutStartedAt = c, nil, now
 	if !att.holdsSlot {
-		q.acquireSlot(att.Replica)
+		q.acquireSlot(att.Replica, att.Seq)
 		att.holdsSlot = true
 	}
 	a.setDeadline(att, now)
@@ -318,7 +328,7 @@ var stateAfterOutcome = map[raftcmd.Outcome]fsm.State{
 func (a *assigner) releaseSlot(att *attempt) {
 	if att.holdsSlot {
 		att.holdsSlot = false
-		att.functionQueue.releaseSlot(att.Replica)
+		att.functionQueue.releaseSlot(att.Replica, att.Seq)
 		a.markRunnable(att.functionQueue)
 	}
 }
@@ -345,6 +355,7 @@ func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Ti
 	f := att.decideFinish(a.observeResult(att, result, now), result, now)
 	f.ID, f.Fence = att.ID, att.Fence
 	att.finishCommand = &f
+	att.functionQueue.stall.noteSetback(att, &f, result, now)
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	if f.Outcome != raftcmd.OutcomeAwaitingCallback && f.Outcome != raftcmd.OutcomeReleased {
 		a.releaseSlot(att)
@@ -362,8 +373,14 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 		return policy // the function has not seen the call
 	}
 	isBusy := policy.isBusyResponse(result)
-	if att.holdsSlot {
-		att.functionQueue.updateThrottle(att.Replica, att.responseCountAtStart, result, isBusy, now)
+	q := att.functionQueue
+	if !isBusy {
+		if att.holdsSlot && result.outcome == wire.TryOutcome_TRY_OUTCOME_ANSWERED {
+			q.relaxThrottle(att)
+		}
+		delete(q.refusals, att.Seq)
+	} else if att.holdsSlot && q.tightenThrottle(att, result, now) {
+		return policy // the replica was known to be full, so this does not count towards maxBusyDuration
 	}
 	firstBusyAt, wasBusy := a.firstBusyResponseAt[att.ID]
 	switch {
@@ -391,7 +408,7 @@ func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 
 // markRunnable adds a function's queue to the runnable list if it has due calls.
 func (a *assigner) markRunnable(q *functionQueue) {
-	if !q.isRunnable && q.dueCalls.Len() > 0 {
+	if !q.isRunnable && q.dueCount() > 0 {
 		q.isRunnable = true
 		a.runnableQueues = append(a.runnableQueues, q)
 	}
@@ -401,6 +418,7 @@ func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 	q, ok := a.queues[name]
 	if !ok {
 		q = newFunctionQueue(name)
+		q.wasReached = a.hadSucceeded[name]
 		a.queues[name] = q
 		if f, isInTable := a.lookupFunction(name); isInTable {
 			q.Function = f

@@ -41,6 +41,15 @@ type attempt struct {
 	finishCommand *raftcmd.Finish
 }
 
+// abandonedResult returns the result of an attempt for which the leader stops waiting. The attempt counts only if its
+// edge may have received the grant.
+func (att *attempt) abandonedResult(reason string) attemptResult {
+	if att.State == fsm.Running && !att.grantSendStarted && !att.grantSent {
+		return releasedResult(reason)
+	}
+	return noResponseResult(reason)
+}
+
 // pendingGrant is a grant that is being proposed to the Raft log. It holds a concurrency slot, which the
 // attempt takes over.
 type pendingGrant struct {

@@ -73,7 +73,7 @@ func (a *assigner) nextBatch(now time.Time) batch {
 }
 
 // assignCalls creates up to limit grants for due calls. Functions are served round-robin. Within a function
-// the oldest call goes first, to the least loaded replica and edge.
+// takeNext chooses the call and its replica, and the least loaded edge delivers it.
 func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 	// Grant nothing until the function table, which holds the functions' settings and replicas, has been
 	// received in full. After that, visit the runnable queues: those that may have a call to grant.
@@ -90,11 +90,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 		q := a.runnableQueues[visitedCount]
 		visitedCount++
 		q.isRunnable = false
-		call, ok := q.peekDue()
-		if !ok {
-			continue
-		}
-		replica, ok := q.pickReplica(now)
+		call, replica, ok := q.takeNext(now)
 		if !ok {
 			if retryAt := q.nextReplicaUsableAt(now); !retryAt.IsZero() {
 				a.scheduleQueueTimer(q, retryAt)
@@ -105,7 +101,6 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
 			edge = workerEdge
 		}
-		q.dueCalls.Pop()
 		if callid.ID(call.id).IsStreamDelivery() {
 			edge = a.edgeForMessage(q, replica, edge)
 		}
@@ -113,7 +108,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 			a.postponeMessage(q, call, now)
 			continue
 		}
-		q.acquireSlot(replica)
+		q.acquireSlot(replica, call.seq)
 		edge.load++
 		pending := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: edge, spec: q.Spec}
 		a.pendingGrants[call.id] = pending
@@ -186,7 +181,7 @@ func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time
 		att.resultUnacked = false
 	}
 	if !att.holdsSlot {
-		att.functionQueue.acquireSlot(att.Replica)
+		att.functionQueue.acquireSlot(att.Replica, att.Seq)
 		att.holdsSlot = true
 	}
 	a.setDeadline(att, now)
@@ -220,9 +215,9 @@ func (a *assigner) rollBackGrant(pending *pendingGrant, requeue bool) {
 	}
 	delete(a.pendingGrants, pending.id)
 	pending.session.load--
-	pending.functionQueue.releaseSlot(pending.replica)
+	pending.functionQueue.releaseSlot(pending.replica, pending.seq)
 	if requeue {
-		pending.functionQueue.dueCalls.Push(pending.queuedCall)
+		pending.functionQueue.pushDue(pending.queuedCall)
 	}
 	a.markRunnable(pending.functionQueue)
 }

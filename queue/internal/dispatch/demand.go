@@ -65,7 +65,9 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 	var demands []*wire.FunctionDemand
 	for _, q := range a.queues {
 		if q.counts != (callCounts{}) {
-			demands = append(demands, q.currentDemand(now))
+			demand := q.currentDemand(now)
+			demand.Stall = a.describeStall(q, now)
+			demands = append(demands, demand)
 		}
 	}
 	slices.SortFunc(demands, func(a, b *wire.FunctionDemand) int {
@@ -91,6 +93,7 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	// Responses in which the function says that it is busy lower its concurrency limit. Report the lowered
 	// limit, if any.
 	q.addThrottleInfo(d, now)
+	q.sampleStall(now)
 	return d
 }
 

@@ -31,10 +31,10 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil // the edge has submitted the call again
 	}
 	q := a.getOrCreateQueue(function, now)
-	if _, hasDueCalls := q.peekDue(); hasDueCalls {
+	if q.hasDueCalls() {
 		return nil
 	}
-	replica, ok := q.pickReplica(now)
+	replica, ok := q.pickReplica(now, nil)
 	if !ok {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (a *assigner) tryReserveDirectGrant(
 	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != edge {
 		return nil
 	}
-	q.acquireSlot(replica)
+	q.acquireSlot(replica, 0)
 	edge.load++
 	pending := &pendingGrant{
 		queuedCall: queuedCall{id: id}, functionQueue: q, replica: replica, session: edge, spec: q.Spec, isDirectGrant: true,

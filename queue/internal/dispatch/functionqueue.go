@@ -50,8 +50,13 @@ type delayedCall struct {
 // assigner, the leader's scheduler, starts calls from it.
 type functionQueue struct {
 	Function
+	callHistory
 
-	dueCalls     priority.Heap[queuedCall]  // ready to start (Queued, or Delayed until a past time); FIFO by seq
+	// The lanes hold the calls that are ready to start: Queued, or Delayed until a past time.
+	dueCalls, refusedCalls, lostCalls lane
+	refusedPositions                  map[uint64]refusedPosition // of the calls in refusedCalls, by sequence number
+	lastSeq                           uint64                     // the highest sequence number that has been in a lane
+
 	delayedCalls priority.Heap[delayedCall] // Delayed and not yet due, by due time
 	// cancelledSeqs holds the sequence numbers of calls that were cancelled or otherwise finished, but are
 	// still in one of the heaps. They are removed lazily.
@@ -66,6 +71,12 @@ type functionQueue struct {
 	// because the edge's function table is newer than ours. They are skipped until the given time.
 	skipReplicaUntil map[string]time.Time
 	throttles        map[string]*replicaThrottle // reduced limits of replicas that gave busy responses, by name
+
+	lostCallByReplica map[string]runningLostCall
+	retryLostAt       time.Time // lost calls wait until then
+	wasReached        bool      // the function is known to have accepted a connection
+	unreachableSince  time.Time // no attempt has found a replica listening since then; otherwise zero
+	stall             stall
 
 	isRunnable            bool      // the queue is in assigner.runnableQueues, because it may have a call to start
 	countsChanged         bool      // counts have changed since they were last reported to the scalers
@@ -94,20 +105,26 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 }
 
 func newFunctionQueue(name string) *functionQueue {
-	return &functionQueue{
-		Function: Function{Name: name},
-		dueCalls: priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
+	q := &functionQueue{
+		Function:    Function{Name: name},
+		dueCalls:    priority.New(acceptedBefore),
+		lostCalls:   priority.New(acceptedBefore),
+		callHistory: callHistory{refusals: map[uint64]refusal{}, attemptsOfLostCalls: map[uint64]uint32{}},
 		delayedCalls: priority.New(func(a, b delayedCall) bool {
 			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
 		}),
-		cancelledSeqs:    map[uint64]struct{}{},
-		slotsByReplica:   map[string]int{},
-		skipReplicaUntil: map[string]time.Time{},
-		throttles:        map[string]*replicaThrottle{},
+		cancelledSeqs:     map[uint64]struct{}{},
+		slotsByReplica:    map[string]int{},
+		skipReplicaUntil:  map[string]time.Time{},
+		throttles:         map[string]*replicaThrottle{},
+		refusedPositions:  map[uint64]refusedPosition{},
+		lostCallByReplica: map[string]runningLostCall{},
 	}
+	q.refusedCalls = priority.New(q.refusedBefore)
+	return q
 }
 
-// promoteDue moves the calls that have become due from delayedCalls to dueCalls. nextDueMs is when the
+// promoteDue moves the calls that have become due from delayedCalls to their lanes. nextDueMs is when the
 // earliest remaining call is due, or 0 if there is none.
 func (q *functionQueue) promoteDue(nowMs int64) (anyPromoted bool, nextDueMs int64) {
 	for q.delayedCalls.Len() > 0 {
@@ -120,21 +137,10 @@ func (q *functionQueue) promoteDue(nowMs int64) (anyPromoted bool, nextDueMs int
 			return anyPromoted, first.dueAtMs
 		}
 		q.delayedCalls.Pop()
-		q.dueCalls.Push(first.queuedCall)
+		q.pushDue(first.queuedCall)
 		anyPromoted = true
 	}
 	return anyPromoted, 0
-}
-
-// peekDue returns the next due call without removing it.
-func (q *functionQueue) peekDue() (queuedCall, bool) {
-	for q.dueCalls.Len() > 0 {
-		if call := q.dueCalls.Top(); !q.consumeCancelled(call.seq) {
-			return call, true
-		}
-		q.dueCalls.Pop()
-	}
-	return queuedCall{}, false
 }
 
 // minCancelledToPurge keeps markCancelled from rebuilding small heaps.
@@ -144,7 +150,7 @@ const minCancelledToPurge = 1024
 // happens when a stream keeps dropping the messages of a function that is down.
 func (q *functionQueue) markCancelled(seq uint64) {
 	q.cancelledSeqs[seq] = struct{}{}
-	if n := len(q.cancelledSeqs); n >= minCancelledToPurge && 2*n > q.dueCalls.Len()+q.delayedCalls.Len() {
+	if n := len(q.cancelledSeqs); n >= minCancelledToPurge && 2*n > q.dueCount()+q.delayedCalls.Len() {
 		q.purgeCancelled()
 	}
 }
@@ -164,11 +170,7 @@ func (q *functionQueue) purgeCancelled() {
 	if len(q.cancelledSeqs) == 0 {
 		return
 	}
-	for _, call := range q.dueCalls.TakeAll() {
-		if !q.consumeCancelled(call.seq) {
-			q.dueCalls.Push(call)
-		}
-	}
+	q.removeDue(func(queuedCall) bool { return false })
 	for _, call := range q.delayedCalls.TakeAll() {
 		if !q.consumeCancelled(call.seq) {
 			q.delayedCalls.Push(call)
@@ -177,58 +179,27 @@ func (q *functionQueue) purgeCancelled() {
 	clear(q.cancelledSeqs)
 }
 
-// pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
-// its usable replicas are at their concurrency limits.
-func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
-	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
-		return "", false
-	}
-	// Starting at the per-replica concurrency limit excludes the replicas that have reached it.
-	fewestSlots := q.configuredReplicaLimit()
-	for _, name := range q.ReadyReplicas {
-		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
-			continue
-		}
-		usedSlots := q.slotsByReplica[name]
-		if throttle := q.throttles[name]; throttle != nil &&
-			(usedSlots >= throttle.limit || now.Before(throttle.blockedUntil)) {
-			continue
-		}
-		if usedSlots < fewestSlots {
-			replica, fewestSlots, ok = name, usedSlots, true
-		}
-	}
-	return replica, ok
-}
-
-func (q *functionQueue) acquireSlot(replica string) {
+// acquireSlot takes a slot of the replica for the call with this sequence number, which is 0 if it has none yet.
+func (q *functionQueue) acquireSlot(replica string, seq uint64) {
 	q.usedSlots++
 	q.slotsByReplica[replica]++
+	if throttle := q.throttles[replica]; throttle != nil {
+		throttle.onAttempt(seq, q.slotsByReplica[replica])
+	}
+	if q.wasLost(seq) {
+		q.lostCallByReplica[replica] = runningLostCall{seq: seq, isAlone: q.mustRunAlone(seq)}
+	}
 }
 
-func (q *functionQueue) releaseSlot(replica string) {
+func (q *functionQueue) releaseSlot(replica string, seq uint64) {
 	q.usedSlots--
 	q.slotsByReplica[replica]--
 	if q.slotsByReplica[replica] <= 0 {
 		delete(q.slotsByReplica, replica)
 	}
-}
-
-// nextReplicaUsableAt returns the earliest time at which a skipped or throttled replica becomes usable again,
-// or the zero time if there is none.
-func (q *functionQueue) nextReplicaUsableAt(now time.Time) (retryAt time.Time) {
-	consider := func(usableAt time.Time) {
-		if usableAt.After(now) && (retryAt.IsZero() || usableAt.Before(retryAt)) {
-			retryAt = usableAt
-		}
+	if lost, ok := q.lostCallByReplica[replica]; ok && lost.seq == seq {
+		delete(q.lostCallByReplica, replica)
 	}
-	for _, usableAt := range q.skipReplicaUntil {
-		consider(usableAt)
-	}
-	for _, throttle := range q.throttles {
-		consider(throttle.blockedUntil)
-	}
-	return retryAt
 }
 
 // pruneSkippedReplicas removes expired entries from skipReplicaUntil.
@@ -265,7 +236,7 @@ func (q *functionQueue) nextDueTime() (dueAtMs int64, ok bool) {
 	for q.delayedCalls.Len() > 0 && q.consumeCancelled(q.delayedCalls.Top().seq) {
 		q.delayedCalls.Pop()
 	}
-	// counts.delayed includes the Delayed calls that have moved to dueCalls, so a shorter heap means that one
+	// counts.delayed includes the Delayed calls that have moved to a lane, so a shorter heap means that one
 	// is due.
 	if uint64(q.delayedCalls.Len()) < q.counts.delayed || q.delayedCalls.Len() == 0 {
 		return 0, true

@@ -134,43 +134,36 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 	}
 }
 
+// pauseReplica has the least loaded replica of f refuse several new calls, so that its Retry-After pauses it.
+func (fx *fixture) pauseReplica(edge *session, status uint32, retryAfter time.Duration) (lastRefused *attempt) {
+	for range refusalsBeforePause {
+		fx.advanceClock(time.Second, edge)
+		fx.acceptCall("f")
+		lastRefused = fx.awaitGrants(edge, 0)[0]
+		fx.respondBusy(edge, lastRefused, status, retryAfter)
+	}
+	return lastRefused
+}
+
 func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0", "f-1")
 	edge := fx.connectEdge("edge-0", 10)
-	first := fx.acceptCall("f")
-	fx.proposeUntilIdle()
-	grants := fx.sendGrants(edge)
-	blockedReplica := grants[0].Replica
-	fx.respondBusy(edge, grants[0], 429, 30*time.Second)
-	if c := fx.getCall(first); c.State != fsm.Delayed || c.Attempts != 0 || c.LastStatus != 429 ||
-		c.NextAttemptUnixMs != fx.unixMsAfter(30*time.Second) {
+	refused := fx.pauseReplica(edge, 429, 30*time.Second)
+	resumeAt := fx.now.Add(30 * time.Second)
+	if c := fx.getCall(refused.ID); c.State != fsm.Delayed || c.Attempts != 0 || c.LastStatus != 429 ||
+		c.NextAttemptUnixMs != resumeAt.UnixMilli() {
 		t.Fatalf("the call: %+v", c)
 	}
-	// Later calls go only to the other replica, one at a time.
-	fx.acceptCall("f")
-	fx.acceptCall("f")
-	fx.proposeUntilIdle()
-	grants = fx.sendGrants(edge)
-	if len(grants) != 1 || grants[0].Replica == blockedReplica {
-		t.Fatalf("%d grants, the first for %s", len(grants), grants[0].Replica)
+	if later := fx.pauseReplica(edge, 503, 40*time.Second); later.Replica == refused.Replica {
+		t.Fatal("a later call went to the paused replica")
 	}
-	fx.respondBusy(edge, grants[0], 503, 40*time.Second)
-	fx.advanceClock(29*time.Second, edge)
-	if grants := fx.sendGrants(edge); len(grants) != 0 {
-		t.Fatal("granted while all replicas are blocked by Retry-After")
-	}
+	fx.acceptCall("f")
 	fx.setFunction("f", 10, 1, "f-0", "f-1") // an update that changes nothing must not unblock the replicas
-	fx.proposeUntilIdle()
-	if nextTickAt := fx.assigner.nextTickTime(); len(fx.sendGrants(edge)) != 0 ||
-		nextTickAt.After(fx.now.Add(time.Second)) {
-		t.Fatalf("next tick in %v", nextTickAt.Sub(fx.now))
-	}
-	fx.advanceClock(time.Second, edge)
-	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != first || grants[0].Replica != blockedReplica ||
-		grants[0].Attempts != 1 {
-		t.Fatalf("after the pause: %+v", grants)
+	grants := fx.awaitGrants(edge, time.Minute)
+	if !fx.now.Equal(resumeAt) || len(grants) != 1 || grants[0].Replica != refused.Replica || grants[0].Attempts != 1 {
+		t.Fatalf("%s after the pause: %+v", fx.now.Sub(resumeAt), grants)
 	}
 }
 
@@ -179,9 +172,7 @@ func TestRecreatedReplicaIsNotBlockedByEarlierRetryAfter(t *testing.T) {
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
-	fx.acceptCall("f")
-	fx.proposeUntilIdle()
-	fx.respondBusy(edge, fx.sendGrants(edge)[0], 503, 5*time.Minute)
+	fx.pauseReplica(edge, 503, 5*time.Minute)
 	nextCall := fx.acceptCall("f")
 	// The replica disappears, and comes back under the same name.
 	fx.setFunction("f", 10, 1)

@@ -16,7 +16,7 @@ const waitSampleSize = 16
 func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
 	waits := map[string]time.Duration{}
 	for name, q := range a.queues {
-		if _, ok := q.peekDue(); ok {
+		if q.hasDueCalls() {
 			waits[name] = q.longestWait(m, now)
 		}
 	}
@@ -26,11 +26,10 @@ func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.D
 // longestWait returns the longest time that one of the first waitSampleSize due calls has waited for an
 // attempt.
 func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time.Duration) {
-	if _, ok := q.peekDue(); !ok {
+	if !q.hasDueCalls() {
 		return 0
 	}
-	calls := q.dueCalls.Items() // heap order: the first items are roughly the next calls
-	for _, queued := range calls[:min(len(calls), waitSampleSize)] {
+	for queued := range q.sampleDue(waitSampleSize) {
 		c, ok := m.Call(queued.id)
 		if !ok || c.State != fsm.Queued && c.State != fsm.Delayed {
 			continue

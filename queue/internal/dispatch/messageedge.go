@@ -21,7 +21,7 @@ func (a *assigner) edgeForMessage(q *functionQueue, replica string, preferred *s
 	return a.pickEdge(true)
 }
 
-// postponeMessage sets aside a call that was taken from q.dueCalls, so that it does not hold up the async calls behind
+// postponeMessage sets aside a call that was taken from its lane, so that it does not hold up the async calls behind
 // it. The call keeps its state and its place in the order, and nothing is written to the log.
 func (a *assigner) postponeMessage(q *functionQueue, call queuedCall, now time.Time) {
 	dueAt := now.Add(messagePostponement)

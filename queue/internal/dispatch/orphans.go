@@ -31,16 +31,18 @@ func (a *assigner) postponeOrphans(isNamespaceUnwatched func(storedName string) 
 }
 
 // findOrphans returns up to maxOrphansPerRound calls of long-deleted functions. It considers only calls that
-// are ready for delivery (dueCalls), not those that are delayed until later.
+// are ready for delivery, not those that are delayed until later.
 func (a *assigner) findOrphans(now time.Time) []queuedCall {
 	var orphans []queuedCall
 	for _, q := range a.queues {
 		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		orphans = append(orphans, q.dueCalls.Items()[:min(q.dueCalls.Len(), maxOrphansPerRound-len(orphans))]...)
-		if len(orphans) == maxOrphansPerRound {
-			break
+		for call := range q.sampleDue(maxOrphansPerRound) {
+			orphans = append(orphans, call)
+			if len(orphans) == maxOrphansPerRound {
+				return orphans
+			}
 		}
 	}
 	return orphans
@@ -68,28 +70,20 @@ func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) 
 		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		var unexpiredCalls []queuedCall
-		for q.dueCalls.Len() > 0 {
-			call := q.dueCalls.Pop()
-			switch {
-			// A cancelled call that was still in the heap is dropped.
-			case q.consumeCancelled(call.seq):
-			case !expiredIDs[call.id]:
-				unexpiredCalls = append(unexpiredCalls, call)
-			default:
-				grant := &pendingGrant{queuedCall: call, functionQueue: q, session: ownerSession, isOrphan: true}
-				// Like any grant, it takes a concurrency slot (with an empty replica name) and counts in
-				// load, the number of the session's attempts whose outcome is not known yet. finishOrphan
-				// releases both.
-				q.acquireSlot(grant.replica)
-				ownerSession.load++
-				a.pendingGrants[call.id] = grant
-				a.orphanGrants = append(a.orphanGrants, grant)
+		q.removeDue(func(call queuedCall) bool {
+			if !expiredIDs[call.id] {
+				return false
 			}
-		}
-		for _, call := range unexpiredCalls {
-			q.dueCalls.Push(call)
-		}
+			grant := &pendingGrant{queuedCall: call, functionQueue: q, session: ownerSession, isOrphan: true}
+			// Like any grant, it takes a concurrency slot (with an empty replica name) and counts in
+			// load, the number of the session's attempts whose outcome is not known yet. finishOrphan
+			// releases both.
+			q.acquireSlot(grant.replica, call.seq)
+			ownerSession.load++
+			a.pendingGrants[call.id] = grant
+			a.orphanGrants = append(a.orphanGrants, grant)
+			return true
+		})
 	}
 }
 

@@ -42,6 +42,7 @@ type attemptResult struct {
 	response     []byte // the function's response if the caller asked to retain it, or else an excerpt
 	isRefused    bool   // not sent, because an access rule forbids it or the payload is lost
 	isUnreadable bool   // not sent, because the payload cannot be read at the moment
+	isUnsent     bool   // the edge could not connect to the replica
 	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
 }
 

@@ -195,7 +195,7 @@ func (fx *fixture) checkInvariants(seed uint64) {
 				queueEntries[p.id]++
 			}
 		}
-		for _, p := range q.dueCalls.Items() {
+		for p := range q.sampleDue(q.dueCount()) {
 			countEntry(p)
 		}
 		for _, p := range q.delayedCalls.Items() {

@@ -49,7 +49,7 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 	// limit. Free the slots that the edge held for them.
 	a.releaseSessionSlots(s, now)
 	for _, att := range s.attempts {
-		a.finishAttempt(att, noResponseResult("edge lost"), now)
+		a.finishAttempt(att, att.abandonedResult("edge lost"), now)
 	}
 }
 
@@ -225,15 +225,13 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	result := attemptResult{
 		outcome: reported.GetOutcome(), status: reported.GetStatus(), reason: truncateError(reported.GetError()),
 		retryAfter: time.Duration(min(reported.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
-		response:   reported.GetAnswer(), isRefused: reported.GetRefused(),
+		response:   reported.GetAnswer(), isRefused: reported.GetRefused(), isUnsent: reported.GetUnsent(),
 	}
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much
 	}
-	// The edge gave the call back unsent, usually because it has newer information about the replica. Avoid
-	// that replica for a while.
-	if result.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && att.finishCommand == nil {
-		att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
+	if att.finishCommand == nil {
+		result = att.functionQueue.observeConnection(att.Replica, result, now)
 	}
 	a.finishAttempt(att, result, now)
 	return false
@@ -256,6 +254,7 @@ func (a *assigner) commandForCallback(
 		result.status = statusCallbackOK
 	}
 	f := att.decideFinish(a.retryPolicyFor(att), result, now)
+	att.functionQueue.stall.noteSetback(att, &f, result, now)
 	f.ID, f.Fence = att.ID, att.Fence
 	return f, true
 }

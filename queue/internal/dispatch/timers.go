@@ -67,7 +67,7 @@ func (a *assigner) tick(now time.Time) {
 		if d.stopNotice != "" {
 			text = "no " + awaitedEvent + ": " + d.stopNotice
 		}
-		a.finishAttempt(d.attempt, noResponseResult(text), now)
+		a.finishAttempt(d.attempt, d.abandonedResult(text), now)
 	}
 	for a.queueTimers.Len() > 0 && !a.queueTimers.Top().at.After(now) {
 		timer := a.queueTimers.Pop()

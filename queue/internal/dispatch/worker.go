@@ -37,6 +37,7 @@ func (a *assigner) finishForWorkerResult(
 		}, result), false
 	}
 	finish = att.decideFinish(a.retryPolicyFor(att), result, now)
+	att.functionQueue.stall.noteSetback(att, &finish, result, now)
 	finish.ID, finish.Fence = att.ID, att.Fence
 	return finish, true
 }

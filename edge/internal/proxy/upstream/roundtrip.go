@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,7 @@ type Peer struct {
 // time if its connection closes before any response byte.
 //
 // A replica whose dials time out is considered busy and is redialed until ctx ends or peer.Status reports it
-// unusable. Without a Status, the limit is RedialTimeout. A *DialError means that no connection was made.
+// unusable. Without a Status, the limit is RedialTimeout. A *DialError means that nothing was sent.
 func RoundTrip(
 	ctx context.Context, transport Transport, peer Peer, h RequestHeader, body Body, handleResponse func(*http.Response),
 ) error {
@@ -50,10 +51,11 @@ func RoundTrip(
 		h.Body = body.Bytes
 	}
 	reuse := ReusePolicyFor(h.Method, body.Size > 0)
+	var firstSendErr error // set if the request is being sent a second time
 	for attempt := 0; ; attempt++ {
 		exchange, err := openWithRedial(ctx, transport, peer, reuse)
 		if err != nil {
-			return err
+			return cmp.Or(firstSendErr, err)
 		}
 		if peer.OnConnect != nil {
 			peer.OnConnect()
@@ -66,6 +68,7 @@ func RoundTrip(
 			return fmt.Errorf("calling the replica: %w", ctx.Err()) // not the resulting connection error
 		case anyBytesSent && reuse == ReuseAny && ClosedBeforeResponse(exchange, err):
 			reuse = ReuseNever
+			firstSendErr = err
 		case anyBytesSent || attempt == maxStaleConns:
 			return err
 		} // otherwise the pooled connection was stale and nothing was sent, so a retry is safe

@@ -1,0 +1,171 @@
+package dispatch
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func noResponse(reason string) *wire.TryResult {
+	return &wire.TryResult{Outcome: wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, Error: reason}
+}
+
+func connectionRefused() *wire.TryResult {
+	result := noResponse("connection refused")
+	result.Unsent = true
+	return result
+}
+
+func (fx *fixture) report(s *session, att *attempt, result *wire.TryResult) {
+	result.Id = att.ID[:]
+	result.Fence = att.Fence
+	fx.assigner.handleResult(s, result, fx.now)
+}
+
+// newSingleReplica returns a fixture with the function f, an edge, and queued calls.
+func newSingleReplica(t *testing.T, limit, calls int) (fx *fixture, edge *session, ids []raftcmd.ID) {
+	t.Helper()
+	fx = newFixture(t)
+	fx.setFunction("f", limit, limit, "f-0")
+	for range calls {
+		ids = append(ids, fx.acceptCall("f"))
+	}
+	return fx, fx.connectEdge("edge-0", 100), ids
+}
+
+// awaitGrants advances the clock to the next grants, which must come within the timeout.
+func (fx *fixture) awaitGrants(edge *session, timeout time.Duration) []*attempt {
+	fx.t.Helper()
+	for deadline := fx.now.Add(timeout); !fx.now.After(deadline); fx.now = fx.assigner.nextTickTime() {
+		fx.advanceClock(0, edge)
+		if grants := fx.sendGrants(edge); len(grants) > 0 {
+			return grants
+		}
+	}
+	fx.t.Fatalf("no grant within %s", timeout)
+	return nil
+}
+
+func TestSeveralRefusalsPauseReplicaAndUntriedCallsGoFirst(t *testing.T) {
+	t.Parallel()
+	fx, edge, ids := newSingleReplica(t, 1, 6)
+	for range refusalsBeforePause {
+		fx.respondBusy(edge, fx.awaitGrants(edge, time.Second)[0], 429, time.Minute)
+	}
+	resumeAt := fx.now.Add(time.Minute)
+	for _, i := range []int{3, 4, 5, 0, 1, 2} {
+		att := fx.awaitGrants(edge, time.Minute)[0]
+		if att.ID != ids[i] || !fx.now.Equal(resumeAt) {
+			t.Fatalf("got call %s %s after the pause, want %s at once", att.ID, fx.now.Sub(resumeAt), ids[i])
+		}
+		fx.respond(edge, att, 200)
+	}
+}
+
+func TestAnotherCallFollowsRefusalBesideLongCall(t *testing.T) {
+	t.Parallel()
+	fx, edge, ids := newSingleReplica(t, 2, 3)
+	fx.respondBusy(edge, fx.awaitGrants(edge, 0)[1], 429, time.Second)
+	if att := fx.awaitGrants(edge, 10*time.Second)[0]; att.ID != ids[2] {
+		t.Errorf("got call %s, want the untried one", att.ID)
+	}
+}
+
+func TestRepeatedRefusalsDoNotSlowOtherCalls(t *testing.T) {
+	t.Parallel()
+	fx, edge, _ := newSingleReplica(t, 4, 5)
+	refuseAgain := func() {
+		for range 21 {
+			for _, att := range fx.awaitGrants(edge, time.Hour) {
+				fx.respondBusy(edge, att, 429, time.Minute)
+			}
+		}
+	}
+	refuseAgain()
+	for range 4 * responsesPerLimitIncrease {
+		id := fx.acceptCall("f")
+		for fx.getCall(id).State != fsm.Succeeded {
+			for _, att := range fx.awaitGrants(edge, 0) {
+				if att.ID == id {
+					fx.respond(edge, att, 200)
+				} else {
+					fx.respondBusy(edge, att, 429, time.Minute)
+				}
+			}
+			fx.proposeUntilIdle()
+		}
+	}
+	refuseAgain()
+	for range 4 {
+		fx.acceptCall("f")
+	}
+	if grants := fx.awaitGrants(edge, 0); len(grants) != 4 {
+		t.Errorf("%d calls run at once, want 4", len(grants))
+	}
+}
+
+func TestUnsentAttemptsCountOnlyIfFunctionNeverListens(t *testing.T) {
+	t.Parallel()
+	for hasListened, want := range map[bool]fsm.State{true: fsm.Queued, false: fsm.Dead} {
+		fx, edge, _ := newSingleReplica(t, 1, 0)
+		if hasListened {
+			fx.acceptCall("f")
+			fx.respond(edge, fx.awaitGrants(edge, 0)[0], 200)
+		}
+		id := fx.acceptCall("f")
+		for start := fx.now; fx.now.Sub(start) < time.Minute && fx.getCall(id).State != fsm.Dead; {
+			fx.report(edge, fx.awaitGrants(edge, time.Minute)[0], connectionRefused())
+			fx.proposeUntilIdle()
+		}
+		if c := fx.getCall(id); c.State != want {
+			t.Errorf("hasListened=%t: %+v", hasListened, c)
+		}
+	}
+}
+
+func TestCancellingLostCallFreesItsReservedReplica(t *testing.T) {
+	t.Parallel()
+	fx, edge, ids := newSingleReplica(t, 5, 2)
+	fx.functions["f"].Spec.Configuration.DefaultAsync.TimeoutRetries = []int{0}
+	fx.report(edge, fx.awaitGrants(edge, 0)[0], noResponse(wire.ReasonConnectionClosed))
+	fx.advanceClock(time.Second, edge)
+	fx.acceptCall("f")
+	fx.proposeUntilIdle()
+	if len(fx.sendGrants(edge)) > 0 {
+		t.Fatal("a call started on the reserved replica")
+	}
+	fx.commit(raftcmd.Cancel{ID: ids[0]})
+	fx.awaitGrants(edge, 0)
+}
+
+func TestStallNamesItsCause(t *testing.T) {
+	t.Parallel()
+	const answered = wire.TryOutcome_TRY_OUTCOME_ANSWERED
+	for cause, result := range map[string]*wire.TryResult{
+		wire.StallBusy:        {Outcome: answered, Status: 429, RetryAfterMs: 600_000},
+		wire.StallFailing:     {Outcome: answered, Status: 500},
+		wire.StallNoCallback:  {Outcome: answered, Status: 202},
+		wire.StallNoResponse:  noResponse("no response in time"),
+		wire.StallUnreachable: connectionRefused(),
+		"":                    {Outcome: answered, Status: 200},
+	} {
+		fx, edge, _ := newSingleReplica(t, 1, 20)
+		for range 8 {
+			fx.assigner.takeDemand(true, fx.now)
+			for _, att := range fx.sendGrants(edge) {
+				fx.report(edge, att, result)
+			}
+			fx.advanceClock(time.Second, edge)
+		}
+		got := fx.assigner.demandSnapshot(fx.now)[0].GetStall()
+		if cause == "" && got.GetDurationMs() > 0 {
+			t.Errorf("a moving queue has the stall %v", got)
+		}
+		if cause != "" && (got.GetCause() != cause || got.GetDurationMs() != 8000) {
+			t.Errorf("got %v, want %s for 8 s", got, cause)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package dispatch
+
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+)
+
+// callHistory records which of a function's unfinished calls were refused or lost, by sequence number. It is not
+// replicated: a new leader rebuilds it from the last result of each call.
+type callHistory struct {
+	refusals            map[uint64]refusal // the calls whose last attempt got a busy response
+	refusalCount        uint64
+	refusalCountAtPause uint64            // when Retry-After last paused a replica
+	attemptsOfLostCalls map[uint64]uint32 // the number of attempts that have ended
+}
+
+// refusal is the latest busy response to a call.
+type refusal struct {
+	number     uint64 // the value of refusalCount that includes it
+	timesInRow int
+}
+
+func (h *callHistory) addRefusal(seq uint64) {
+	h.refusalCount++
+	h.refusals[seq] = refusal{number: h.refusalCount, timesInRow: h.refusals[seq].timesInRow + 1}
+}
+
+// updateHistory follows the new state of a call.
+func (q *functionQueue) updateHistory(c *fsm.Call, isInitialLoad bool) {
+	if isInitialLoad && (c.LastStatus != 0 || indicatesCrash(c.LastError)) {
+		q.wasReached = true
+	}
+	switch c.State {
+	case fsm.Queued, fsm.AwaitingCallback:
+	case fsm.Running:
+		if isInitialLoad && c.Attempts > 1 && indicatesCrash(c.LastError) {
+			q.attemptsOfLostCalls[c.Seq] = c.Attempts - 1
+		}
+	case fsm.Delayed:
+		if q.wasLost(c.Seq) || indicatesCrash(c.LastError) {
+			q.attemptsOfLostCalls[c.Seq] = c.Attempts
+		}
+		if isInitialLoad && slices.Contains(busyStatuses, c.LastStatus) {
+			q.addRefusal(c.Seq)
+		}
+	default:
+		delete(q.refusals, c.Seq)
+		delete(q.attemptsOfLostCalls, c.Seq)
+	}
+}

@@ -1,0 +1,93 @@
+package dispatch
+
+import "time"
+
+// takeNext removes the call that is to start next from its lane, and returns it with its replica. ok is false if no
+// call can start now.
+func (q *functionQueue) takeNext(now time.Time) (call queuedCall, replica string, ok bool) {
+	for {
+		var l *lane
+		l, replica = q.pickLane(now)
+		if l == nil {
+			return queuedCall{}, "", false
+		}
+		call = q.pop(l)
+		if l != &q.refusedCalls || !q.wasLost(call.seq) {
+			return call, replica, true
+		}
+		q.lostCalls.Push(call) // its turn has come, but the rules for lost calls apply as well
+	}
+}
+
+// pickLane returns the lane whose first call is to start next, and the replica for it, or nil.
+func (q *functionQueue) pickLane(now time.Time) (*lane, string) {
+	var reserved string // gets no calls, so that it becomes free for a last attempt
+	if lost, ok := q.peek(&q.lostCalls); ok && !now.Before(q.retryLostAt) {
+		replica, ok := q.pickReplica(now, q.runsLostCall)
+		if ok && (q.slotsByReplica[replica] == 0 || !q.mustRunAlone(lost.seq)) {
+			return &q.lostCalls, replica
+		}
+		reserved = replica
+	}
+	next, hasNext := q.peek(&q.dueCalls)
+	if refused, ok := q.peek(&q.refusedCalls); ok && (!hasNext || q.refusedPositions[refused.seq].afterSeq < next.seq) {
+		replica, ok := q.pickReplica(now, func(name string) bool {
+			return name == reserved || q.throttles[name].holdsBackRefusedCalls(hasNext, now)
+		})
+		if ok {
+			return &q.refusedCalls, replica
+		}
+	}
+	if hasNext {
+		if replica, ok := q.pickReplica(now, func(name string) bool { return name == reserved }); ok {
+			return &q.dueCalls, replica
+		}
+	}
+	return nil, ""
+}
+
+// pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
+// its usable replicas are at their concurrency limits. isExcluded may be nil.
+func (q *functionQueue) pickReplica(now time.Time, isExcluded func(name string) bool) (replica string, ok bool) {
+	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
+		return "", false
+	}
+	// Starting at the per-replica concurrency limit excludes the replicas that have reached it.
+	fewestSlots := q.configuredReplicaLimit()
+	for _, name := range q.ReadyReplicas {
+		usedSlots := q.slotsByReplica[name]
+		if usedSlots >= fewestSlots {
+			continue
+		}
+		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
+			continue
+		}
+		if !q.throttles[name].admits(usedSlots, now) || q.lostCallByReplica[name].isAlone {
+			continue
+		}
+		if isExcluded == nil || !isExcluded(name) {
+			replica, fewestSlots, ok = name, usedSlots, true
+		}
+	}
+	return replica, ok
+}
+
+// nextReplicaUsableAt returns the earliest time at which a skipped or throttled replica can take more calls,
+// or the zero time if there is none.
+func (q *functionQueue) nextReplicaUsableAt(now time.Time) (retryAt time.Time) {
+	consider := func(usableAt time.Time) {
+		if usableAt.After(now) && (retryAt.IsZero() || usableAt.Before(retryAt)) {
+			retryAt = usableAt
+		}
+	}
+	consider(q.retryLostAt)
+	for _, usableAt := range q.skipReplicaUntil {
+		consider(usableAt)
+	}
+	for _, throttle := range q.throttles {
+		consider(throttle.blockedUntil)
+		consider(throttle.refusedBlockedUntil)
+		consider(throttle.probeAt)
+	}
+	return retryAt
+}

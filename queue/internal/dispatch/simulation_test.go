@@ -1,0 +1,236 @@
+package dispatch
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/priority"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+type callBehavior int
+
+const (
+	succeeds callBehavior = iota
+	crashesReplica
+	neverResponds
+	alwaysBusy
+)
+
+// Healthy calls all succeed among bad ones, for random mixes, limits and timings, and across changes of the leader.
+// Each subtest is named after its seed.
+func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
+	testkit.SkipUnderRace(t)
+	t.Parallel()
+	seeds := uint64(60)
+	maxHealthy := 300
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		seeds = 500
+		maxHealthy = 10_000
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := newSimulation(t, seed)
+			s.submit(succeeds, 1+s.IntN(maxHealthy))
+			for _, behavior := range []callBehavior{crashesReplica, neverResponds, alwaysBusy} {
+				s.submit(behavior, s.IntN(11))
+			}
+			s.run()
+			s.checkInvariants(seed)
+			s.checkFinalStates()
+		})
+	}
+}
+
+type simulatedEvent struct {
+	at time.Time
+	do func()
+}
+
+// simulation plays an edge and the replicas of the function f against the real assigner and state machine.
+type simulation struct {
+	*fixture
+	*rand.Rand
+	edge                      *session
+	events                    priority.Heap[simulatedEvent]
+	retryAfter, arrivalPeriod time.Duration
+	behaviors                 map[raftcmd.ID]callBehavior
+	callsToFinish             uint64
+	inFlight                  map[string][]*attempt
+	isDown                    map[string]bool
+	wasLost                   map[raftcmd.ID]bool
+	timesSent                 map[raftcmd.ID]uint32
+}
+
+func newSimulation(t *testing.T, seed uint64) *simulation {
+	t.Helper()
+	s := &simulation{
+		fixture: newFixture(t), Rand: rand.New(rand.NewPCG(seed, 3)),
+		events:    priority.New(func(a, b simulatedEvent) bool { return a.at.Before(b.at) }),
+		behaviors: map[raftcmd.ID]callBehavior{}, inFlight: map[string][]*attempt{}, isDown: map[string]bool{},
+		wasLost: map[raftcmd.ID]bool{}, timesSent: map[raftcmd.ID]uint32{},
+	}
+	s.retryAfter = []time.Duration{0, time.Second, 5 * time.Second, maxRetryAfter}[s.IntN(4)]
+	s.arrivalPeriod = []time.Duration{time.Millisecond, time.Minute, 10 * time.Minute}[s.IntN(3)]
+	s.setFunction("f", 1+s.IntN(30), 1+s.IntN(15), []string{"f-0", "f-1", "f-2"}[:1+s.IntN(3)]...)
+	config := &s.functions["f"].Spec.Configuration.DefaultAsync
+	config.TimeoutRetries = [][]int{{2, 4, 8}, {0}, {1, 1}}[s.IntN(3)]
+	config.HttpTimeout = 1 + s.IntN(120)
+	s.edge = s.connectEdge("edge-0", 100)
+	for range s.IntN(4) {
+		s.after(s.upTo(5*time.Minute), func() {
+			s.changeLeader()
+			s.edge = s.assigner.sessions[s.edge.ID]
+			s.assigner.attachStream(s.edge, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: 100}}, "queue-1", s.now)
+		})
+	}
+	return s
+}
+
+func (s *simulation) upTo(d time.Duration) time.Duration {
+	return time.Duration(1 + s.Int64N(int64(d)))
+}
+
+func (s *simulation) after(d time.Duration, do func()) {
+	s.events.Push(simulatedEvent{s.now.Add(d), do})
+}
+
+func (s *simulation) submit(behavior callBehavior, count int) {
+	for range count {
+		s.after(s.upTo(s.arrivalPeriod), func() { s.behaviors[s.acceptCall("f")] = behavior })
+	}
+	if behavior != alwaysBusy {
+		s.callsToFinish += uint64(count)
+	}
+}
+
+func (s *simulation) run() {
+	for deadline := s.now.Add(8 * time.Hour); !s.isDone(); {
+		if s.now.After(deadline) {
+			s.t.Fatalf("calls never finish: %+v", s.machine.CountersOf("f"))
+		}
+		s.now = s.assigner.nextTickTime()
+		if s.events.Len() > 0 && !s.events.Top().at.After(s.now) {
+			event := s.events.Pop()
+			s.now = event.at
+			event.do()
+		}
+		s.advanceClock(0, s.edge)
+		for _, att := range s.sendGrants(s.edge) {
+			s.deliver(att)
+		}
+	}
+}
+
+func (s *simulation) isDone() bool {
+	if n := s.machine.CountersOf("f"); n.Succeeded+n.Dead < s.callsToFinish || n.Queued > 0 {
+		return false
+	}
+	var finished uint64
+	for id, behavior := range s.behaviors {
+		if behavior != alwaysBusy && s.getCall(id).FinishedUnixMs != 0 {
+			finished++
+		}
+	}
+	return finished == s.callsToFinish
+}
+
+func (s *simulation) deliver(att *attempt) {
+	if s.isDown[att.Replica] {
+		s.after(time.Millisecond, func() { s.report(s.edge, att, connectionRefused()) })
+		return
+	}
+	s.timesSent[att.ID]++
+	s.inFlight[att.Replica] = append(s.inFlight[att.Replica], att)
+	s.checkIsolation(s.inFlight[att.Replica])
+	duration := s.upTo(300 * time.Millisecond)
+	result := &wire.TryResult{Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200}
+	switch s.behaviors[att.ID] {
+	case neverResponds:
+		duration = attemptTimeout(att.spec)
+		result = noResponse("no response in time")
+	case alwaysBusy:
+		result.Status = 429
+		result.RetryAfterMs = uint64(s.retryAfter.Milliseconds())
+	}
+	s.after(duration, func() {
+		switch i := slices.Index(s.inFlight[att.Replica], att); {
+		case i < 0: // lost in a crash
+		case s.behaviors[att.ID] == crashesReplica:
+			s.crash(att.Replica)
+		default:
+			s.inFlight[att.Replica] = slices.Delete(s.inFlight[att.Replica], i, i+1)
+			delete(s.wasLost, att.ID) // a new leader knows only the last result
+			s.report(s.edge, att, result)
+		}
+	})
+}
+
+// crash drops the replica's connections. The function table shows the crash late, or not at all.
+func (s *simulation) crash(replica string) {
+	for _, att := range s.inFlight[replica] {
+		s.wasLost[att.ID] = true
+		s.after(s.upTo(5*time.Millisecond), func() { s.report(s.edge, att, noResponse(wire.ReasonConnectionReset)) })
+	}
+	s.inFlight[replica] = nil
+	s.isDown[replica] = true
+	downtime := s.upTo(30 * time.Second)
+	if s.IntN(3) > 0 {
+		s.after(s.upTo(downtime), func() { s.updateTable(replica) })
+	}
+	s.after(downtime, func() {
+		s.isDown[replica] = false
+		s.updateTable(replica)
+	})
+}
+
+func (s *simulation) updateTable(replica string) {
+	f := s.functions["f"]
+	f.ReadyReplicas = slices.DeleteFunc(slices.Clone(f.ReadyReplicas), func(name string) bool { return name == replica })
+	if !s.isDown[replica] {
+		f.ReadyReplicas = append(f.ReadyReplicas, replica)
+	}
+	s.functions["f"] = f
+	s.assigner.setFunction(f, true, s.now)
+}
+
+func (s *simulation) checkIsolation(onReplica []*attempt) {
+	lostCount := 0
+	for _, att := range onReplica {
+		if !s.wasLost[att.ID] {
+			continue
+		}
+		lostCount++
+		if att.Attempts == att.MaxAttempts && len(onReplica) > 1 {
+			s.t.Fatalf("the last attempt of lost call %d is one of %d on its replica", att.Seq, len(onReplica))
+		}
+	}
+	if lostCount > 1 {
+		s.t.Fatalf("%d lost calls run on one replica", lostCount)
+	}
+}
+
+func (s *simulation) checkFinalStates() {
+	for id, behavior := range s.behaviors {
+		if behavior == alwaysBusy {
+			continue
+		}
+		c := s.getCall(id)
+		if (c.State == fsm.Succeeded) != (behavior == succeeds) || c.Attempts != s.timesSent[id] || c.Attempts > c.MaxAttempts {
+			s.t.Fatalf("call with behavior %d, sent %d times: %+v", behavior, s.timesSent[id], c)
+		}
+	}
+	q := s.assigner.queues["f"]
+	unfinished, _, _ := s.machine.CallCounts()
+	if n := max(len(q.refusals), len(q.refusedPositions), len(q.attemptsOfLostCalls)); n > unfinished {
+		s.t.Errorf("%d calls are tracked, but only %d are unfinished", n, unfinished)
+	}
+}
