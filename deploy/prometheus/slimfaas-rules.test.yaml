@@ -130,6 +130,21 @@ tests:
               description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
+  - name: a queue is stalled, which two edges report
+    interval: 15s
+    input_series:
+      - {series: 'slimfaas_edge_queue_stalled{instance="edge-0", function="mail", cause="busy"}', values: 1x4}
+      - {series: 'slimfaas_edge_queue_stalled{instance="edge-1", function="mail", cause="busy"}', values: 1x4}
+    alert_rule_test:
+      - alertname: SlimFaasQueueStalled
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, function: mail, cause: busy}
+            exp_annotations:
+              summary: "The async calls of mail are stalled: busy"
+              description: "Calls are due, but none has been completed within the attempt timeout. To see the details and the remedy, run: slimfaas doctor"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
   - name: calls wait too long
     interval: 15s
     input_series:

@@ -57,6 +57,16 @@ groups:
           description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} explain {{ $labels.function }}"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
+      - alert: SlimFaasQueueStalled
+        expr: max by (namespace, function, cause) (slimfaas_edge_queue_stalled)
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The async calls of {{ $labels.function }} are stalled: {{ $labels.cause }}"
+          description: "Calls are due, but none has been completed within the attempt timeout. To see the details and the remedy, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
       - alert: SlimFaasCallsWait
         expr: slimfaas_async_oldest_due_seconds > 300
         for: 10s

@@ -199,6 +199,7 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 		harness.Function{Name: "works", Annotations: map[string]string{
 			"SubscribeEvents": "Public:news", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[]}}`,
 		}},
+		harness.Function{Name: "busy", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"HttpTimeout":2}}`}},
 		harness.Function{Name: "stuck", Env: map[string]string{"START_DELAY_MS": "3600000"}, Annotations: map[string]string{
 			"SubscribeStream": "orders", "StreamMaxAge": "1s",
 		}},
@@ -240,6 +241,10 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	c.Eventually(10*time.Second, "calls that fail, and one that waits", func() error {
 		return errors.Join(sendTraffic(500), call("POST", "/async-function/stuck/", 202))
 	})
+	for range 5 {
+		harness.Must(t, call("POST", "/async-function/busy/?status=429", 202))
+	}
+	p.waitForAlert("SlimFaasQueueStalled busy", "slimfaas doctor")
 	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
 	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
 	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")

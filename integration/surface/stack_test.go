@@ -515,10 +515,10 @@ func (s *stack) addEnvironmentFacts() {
 }
 
 // metricsWithoutSeries matches the metrics whose type this stack cannot show, because they have series only
-// with several queue nodes, on Kubernetes, or for functions with ports.
+// with several queue nodes, on Kubernetes, or for functions with ports or a stalled queue.
 var metricsWithoutSeries = regexp.MustCompile(
 	`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_|` +
-		`^edge slimfaas_edge_(port_open|tcp_connections)`)
+		`^edge slimfaas_edge_(port_open|queue_stalled|tcp_connections)`)
 
 // addMetricTypes adds the type from /metrics to the fact of each declared metric.
 func (s *stack) addMetricTypes() {

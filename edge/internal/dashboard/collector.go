@@ -69,6 +69,7 @@ type backlog struct {
 	queued, deadLetters       uint64
 	running, awaitingCallback uint64    // awaitingCallback: the function responded with 202 and will report later
 	oldestDueAt               time.Time // when the oldest deliverable call began to wait; zero if there is none
+	stall                     health.Stall
 }
 
 // Collect takes a snapshot. It must be called from only one goroutine.
@@ -183,6 +184,13 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 			if previousDueAt := previousBacklogs[stats.GetFunction()].oldestDueAt; asyncCalls.oldestDueAt.Sub(
 				previousDueAt).Abs() < tolerance {
 				asyncCalls.oldestDueAt = previousDueAt
+			}
+		}
+		if stall := stats.GetStall(); stall != nil {
+			asyncCalls.stall = health.Stall{
+				Since: now.Add(-time.Duration(stall.GetDurationMs()) * time.Millisecond), ObservedAt: now,
+				Cause: stall.GetCause(), LastError: stall.GetLastError(),
+				AttemptTimeout: time.Duration(stall.GetAttemptTimeoutMs()) * time.Millisecond,
 			}
 		}
 		functions[stats.GetFunction()] = asyncCalls

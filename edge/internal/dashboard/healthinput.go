@@ -66,9 +66,13 @@ func functionHealthInput(
 	if reasons := notReadyReasons(record); len(reasons) > 0 {
 		input.NotReadyReason = reasons[0]
 	}
+	if backlogIsCurrent && f.PausedBy() == "" {
+		input.Stall = asyncCalls.stall
+	}
 	switch {
 	case !history.StartingSince.IsZero() && len(f.UsableReplicas()) > 0:
 		input.StartingSince = time.Time{} // a replica may serve sync calls before the orchestrator reports it ready
+		input.Stall = health.Stall{}
 	case f.PausedBy() != "": // no issue: the async calls of a paused function are meant to wait
 	case backlogIsCurrent && !totalLoad.isIncomplete:
 		// Set only with complete data. Otherwise a moving queue could be mistaken for a stuck one.

@@ -50,6 +50,8 @@ type Function struct {
 	RunningAsyncCalls uint64    // async calls in progress
 	AwaitingCallback  uint64    // async calls whose result the function has yet to report
 	DeadLetters       uint64    // async calls that failed permanently and are still stored
+
+	Stall Stall
 }
 
 // functionChecks are the checks that run for every function. Each returns an issue, and whether the function
@@ -67,6 +69,12 @@ func (f *Function) logsHint() string {
 func (f *Function) startHint() string {
 	return fmt.Sprintf("Run `slimfaas explain %[1]s` to see what it is waiting for, "+
 		"and `slimfaas logs %[1]s` to see its output.", f.Name)
+}
+
+// hangHint returns the remedy for a function whose calls do not end.
+func (f *Function) hangHint() string {
+	return fmt.Sprintf("Run `slimfaas explain %[1]s` to see what is in progress. "+
+		"If the replicas hang, replace them with `slimfaas restart %[1]s`.", f.Name)
 }
 
 func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
@@ -135,9 +143,20 @@ func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
 	return issue, true
 }
 
-// checkStuckCalls detects waiting calls that make no progress. It ignores a function that is starting, which
-// checkSlowStart covers. A long queue is not an issue as long as calls keep finishing.
+// checkStuckCalls detects waiting calls that make no progress.
 func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
+	issue, isStuck := checkNoAttempts(f, now)
+	stalled, isStalled := checkStalledQueue(f, now)
+	if isStalled && issue.Severity != Critical {
+		return stalled, true
+	}
+	issue.StallCause = stalled.StallCause
+	return issue, isStuck
+}
+
+// checkNoAttempts detects waiting calls that do not reach a replica. It ignores a function that is starting, which
+// checkSlowStart covers. A long queue is not an issue as long as calls keep finishing.
+func checkNoAttempts(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
@@ -158,6 +177,9 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 			formatDuration(stallThreshold))
 	case !f.OldestAsyncDueAt.IsZero() &&
 		isOlderThan(latest(f.OldestAsyncDueAt, f.ReadySince, f.RecentCalls.LastAttemptAt), threshold, now):
+		if f.Stall.Cause != "" && !f.ReadySince.IsZero() {
+			return f.describeStall(threshold), true
+		}
 		issue.Reason = fmt.Sprintf("No async call has finished for %s.", formatDuration(threshold))
 	default:
 		return Issue{}, false
@@ -175,12 +197,11 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	}
 	issue.Text = "Calls to " + f.Name + " are stuck."
 	issue.Reason += cmp.Or(formatDetail(" Details: ", f.NotReadyReason), cause)
-	issue.Remedy = fmt.Sprintf("Run `slimfaas explain %[1]s` to see what is in progress. "+
-		"If the replicas hang, replace them with `slimfaas restart %[1]s`.", f.Name)
+	issue.Remedy = f.hangHint()
 	return issue, true
 }
 
-// checkLongWaitForTurn replaces checkStuckCalls for a function whose calls are meant to wait for a while.
+// checkLongWaitForTurn replaces checkNoAttempts for a function whose calls are meant to wait for a while.
 func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
 	threshold := max(turnStallThreshold, f.LongestDrain)
 	if !f.hasStalledFor(threshold, now) {
@@ -194,7 +215,7 @@ func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
 	}, true
 }
 
-// checkLongWaitForDrain replaces checkStuckCalls while new calls wait for the last replicas to finish their work.
+// checkLongWaitForDrain replaces checkNoAttempts while new calls wait for the last replicas to finish their work.
 func checkLongWaitForDrain(f *Function, now time.Time) (Issue, bool) {
 	threshold := max(drainStallThreshold, f.LongestDrain)
 	if !f.hasStalledFor(threshold, now) {

@@ -62,6 +62,8 @@ type Issue struct {
 	Text   string `json:"Text"`
 	Reason string `json:"Why"`
 	Remedy string `json:"Do"`
+	// StallCause is set if the function has completed no due async call within its attempt timeout.
+	StallCause string `json:"-"`
 
 	deadLetterCount uint64 // set only for the kind DeadLetters
 	startTimedOut   bool   // set only for the kind Crashing

@@ -19,6 +19,9 @@ var (
 	issueDesc = newDesc("slimfaas_edge_trouble",
 		"1 for each current problem. The function label is empty for problems with jobs or with SlimFaas itself.",
 		"kind", "function")
+	stalledDesc = newDesc("slimfaas_edge_queue_stalled",
+		"1 for each function that has due async calls and has completed none for longer than its attempt timeout.",
+		"function", "cause")
 )
 
 // HealthCollector adapts a function that finds health issues to a prometheus.Collector. The function returns
@@ -30,6 +33,7 @@ type HealthCollector func(context.Context) (issues []health.Issue, ok bool)
 func (HealthCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- issueCountDesc
 	ch <- issueDesc
+	ch <- stalledDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -43,6 +47,9 @@ func (findIssues HealthCollector) Collect(ch chan<- prometheus.Metric) {
 	counts := map[health.Kind]float64{}
 	for _, issue := range issues {
 		counts[issue.Kind]++
+		if issue.StallCause != "" {
+			ch <- prometheus.MustNewConstMetric(stalledDesc, prometheus.GaugeValue, 1, issue.Function, issue.StallCause)
+		}
 		// Issues without a function name all have the same labels, so export only the first of each kind.
 		if issue.Function != "" || counts[issue.Kind] == 1 {
 			ch <- prometheus.MustNewConstMetric(issueDesc, prometheus.GaugeValue, 1, string(issue.Kind), issue.Function)

@@ -1,0 +1,43 @@
+package health
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestStalledQueue(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for name, tc := range map[string]struct {
+		change func(*Function)
+		want   string
+	}{
+		"attempts are no progress": {func(*Function) {}, "it is busy"},
+		"within the timeout":       {func(f *Function) { f.Stall.AttemptTimeout = time.Hour }, ""},
+		"waits for its group":      {func(f *Function) { f.GroupHolder = "llm" }, ""},
+		"just resumed":             {func(f *Function) { f.ReadySince = now.Add(-time.Second) }, ""},
+		"long Retry-After": {func(f *Function) {
+			f.Stall.AttemptTimeout = time.Hour
+			f.RecentCalls.LastAttemptAt = f.Stall.Since
+		}, "it is busy"},
+		"draining": {func(f *Function) {
+			f.ReadySince = time.Time{}
+			f.IsDraining = true
+			f.Stall.Cause = wire.StallNoReplica
+		}, "draining"},
+	} {
+		since := now.Add(-3 * time.Minute)
+		f := Function{
+			Name: "f", ReadySince: since, OldestAsyncDueAt: since, RecentCalls: RecentCalls{LastAttemptAt: now},
+			Stall: Stall{Since: since, ObservedAt: now, Cause: wire.StallBusy, AttemptTimeout: 2 * time.Minute},
+		}
+		tc.change(&f)
+		issue, found := checkStuckCalls(&f, now)
+		if found != (tc.want != "") || !strings.Contains(issue.Reason, tc.want) {
+			t.Errorf("%s: got %+v, want %q", name, issue, tc.want)
+		}
+	}
+}
