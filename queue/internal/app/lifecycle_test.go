@@ -281,14 +281,17 @@ func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 		RetryAfterMs: 1000,
 	}}})
 	edge.expectAck(grant, wire.Code_CODE_OK)
-	next := c.submitCall(client, "f") // Retry-After also pauses the function's other calls
+	refusedID := string(grant.GetId())
+	next := c.submitCall(client, "f") // one refusal does not pause the function's other calls
 	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 ||
 		call.GetLastStatus() != 429 {
 		t.Fatalf("call %v", call)
 	}
 	for range 2 {
 		grant := edge.nextGrant()
-		if waited := time.Since(start); waited < 990*time.Millisecond || grant.GetTryNumber() != 1 {
+		waited := time.Since(start)
+		isEarly := string(grant.GetId()) == refusedID && waited < 990*time.Millisecond
+		if isEarly || grant.GetTryNumber() != 1 {
 			t.Fatalf("after %v: %v", waited, grant)
 		}
 		edge.respond(grant, 200)
