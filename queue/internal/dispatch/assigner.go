@@ -374,6 +374,9 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 	}
 	isBusy := policy.isBusyResponse(result)
 	q := att.functionQueue
+	if result.outcome == wire.TryOutcome_TRY_OUTCOME_NO_ANSWER {
+		q.noteLostWithProcess(att)
+	}
 	if !isBusy {
 		if att.holdsSlot && result.outcome == wire.TryOutcome_TRY_OUTCOME_ANSWERED {
 			q.relaxThrottle(att)

@@ -141,6 +141,25 @@ func TestCancellingLostCallFreesItsReservedReplica(t *testing.T) {
 	fx.awaitGrants(edge, 0)
 }
 
+func TestCallsThatAwaitedCallbacksOfCrashedProcessAreRetriedApart(t *testing.T) {
+	t.Parallel()
+	fx, edge, _ := newSingleReplica(t, 5, 3)
+	startProcess := func(instance string) {
+		f := fx.functions["f"]
+		f.Instances = map[string]string{"f-0": instance}
+		fx.assigner.setFunction(f, true, fx.now)
+	}
+	startProcess("first")
+	for _, att := range fx.awaitGrants(edge, 0) {
+		fx.respond(edge, att, 202)
+	}
+	fx.proposeUntilIdle()
+	startProcess("second")
+	if grants := fx.awaitGrants(edge, time.Hour); len(grants) != 1 {
+		t.Errorf("%d calls are retried at once", len(grants))
+	}
+}
+
 func TestStallNamesItsCause(t *testing.T) {
 	t.Parallel()
 	const answered = wire.TryOutcome_TRY_OUTCOME_ANSWERED

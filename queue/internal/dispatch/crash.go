@@ -36,6 +36,15 @@ func (q *functionQueue) wasLost(seq uint64) bool {
 	return ok
 }
 
+// noteLostWithProcess marks the call of an attempt without a result as lost if its process has ended by itself. A call
+// that awaits its callback has no connection that could show the crash.
+func (q *functionQueue) noteLostWithProcess(att *attempt) {
+	instance, ok := q.formerInstances[att]
+	if ok && instance != q.Instances[att.Replica] && att.stopNotice == "" {
+		q.attemptsOfLostCalls[att.Seq] = att.Attempts
+	}
+}
+
 // mustRunAlone reports whether a lost call has only one attempt left.
 func (q *functionQueue) mustRunAlone(seq uint64) bool {
 	return q.attemptsOfLostCalls[seq]+1 >= maxAttempts(q.Spec)
