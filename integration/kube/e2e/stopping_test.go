@@ -8,9 +8,11 @@ import (
 )
 
 // testStoppingPodIsInternal checks that a pod can call a private function during its grace period, even after its
-// Deployment has been deleted and the scalers have been replaced.
+// Deployment or Job has been deleted and the scalers have been replaced.
 func testStoppingPodIsInternal(t *testing.T, edgeURL string) {
 	a := tenant{t, tenantA}
+	runPod := startRunAndDeleteItsJob(t, "lingering")
+	defer kubectl(t, "delete", "pod", runPod, "-n", namespace, "--force")
 	a.applyManifest(strings.NewReplacer(
 		"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 300",
 		"          ports:", "          lifecycle: {preStop: {sleep: {seconds: 300}}}\n          ports:",
@@ -26,9 +28,16 @@ func testStoppingPodIsInternal(t *testing.T, edgeURL string) {
 		}
 		return nil
 	})
-	if status, body := a.curlFromPod("leaving", edgeURL+"/function/vault."+tenantA+"/echo"); status != "200" {
-		t.Errorf("the stopping pod got %s %s", status, body)
+	expectInternal := func(when string) {
+		if status, body := a.curlFromPod("leaving", edgeURL+"/function/vault."+tenantA+"/echo"); status != "200" {
+			t.Errorf("%s, the stopping replica got %s %s", when, status, body)
+		}
+		home := tenant{t, namespace}
+		if status, body := home.curlFromPod("lingering", edgeURL+"/data/sets/last-words", "-d", "x"); status != "200" {
+			t.Errorf("%s, the stopping run got %s %s", when, status, body)
+		}
 	}
+	expectInternal("after the deletion")
 
 	kubectl(t, "delete", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=scaler")
 	a.applyManifest(functionManifest("Deployment", "arriving"))
@@ -38,7 +47,19 @@ func testStoppingPodIsInternal(t *testing.T, edgeURL string) {
 		}
 		return nil
 	})
-	if status, body := a.curlFromPod("leaving", edgeURL+"/function/vault."+tenantA+"/echo"); status != "200" {
-		t.Errorf("under a new scaler, the stopping pod got %s %s", status, body)
-	}
+	expectInternal("under a new scaler")
+}
+
+// startRunAndDeleteItsJob returns the pod of a run that takes minutes to stop.
+func startRunAndDeleteItsJob(t *testing.T, job string) (pod string) {
+	applyManifest(t, strings.NewReplacer(
+		"      template:\n", "      template:\n        metadata: {labels: {app: "+job+"}}\n",
+		"terminationGracePeriodSeconds: 1", "terminationGracePeriodSeconds: 300",
+		"resources:", "lifecycle: {preStop: {sleep: {seconds: 300}}}, resources:",
+	).Replace(jobManifest(job, 1, "[sleep, 10m]")))
+	startJob(t, job, "{}")
+	pod, _ = tenant{t, namespace}.waitForPod(job)
+	kubectl(t, "delete", "cronjob", job, "-n", namespace)
+	kubectl(t, "delete", "jobs", "-l", "slimfaas.io/job="+job, "-n", namespace)
+	return pod
 }

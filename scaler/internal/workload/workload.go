@@ -116,10 +116,9 @@ type Set struct {
 
 	mu                  sync.Mutex
 	byKey               map[string]*Function
-	deleted             map[string]*Function              // see Snapshot.Deleted
-	formerReplicas      map[replicaAddress]function.Trust // identifies deleted workloads without annotations
-	workerFunctions     map[string]*Function              // functions with connected workers, by name; nil until first reported
-	visibleDisconnected map[string]*Function              // the disconnected functions that are in the Snapshot
+	deleted             map[string]*Function // see Snapshot.Deleted
+	workerFunctions     map[string]*Function // functions with connected workers, by name; nil until first reported
+	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
 	disconnected        disconnectedFunctions
 	componentAlive      map[string]bool
 	synced              bool
@@ -131,6 +130,8 @@ type Set struct {
 	hostOwners map[string]string
 	portOwners map[int]string
 	watchers   []notify.Signal
+	// formerReplicas identifies the replicas of deleted workloads whose annotations are not known.
+	formerReplicas map[replicaAddress]function.Trust
 
 	pauses       pauseState
 	pausesReadAt time.Time
