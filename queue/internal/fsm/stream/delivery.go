@@ -8,7 +8,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // The window of a subscription. A change of these numbers changes the result of commands, and needs a new version of
@@ -18,7 +17,7 @@ const (
 	MaxQueuedDeliveries = 100
 	// MaxUnfinishedDeliveries is how many may be unfinished. The difference lets later messages pass those that are
 	// running, or that wait for a retry or a callback.
-	MaxUnfinishedDeliveries = streams.WindowSize
+	MaxUnfinishedDeliveries = 1000
 )
 
 // delivery is a call that delivers a message. It exists until the call has succeeded, was cancelled, or was dropped

@@ -11,7 +11,8 @@ func (s *State) VisitPayloads(visit fsm.PayloadVisitor) {
 	for _, stream := range s.all {
 		visitMessage := func(number, payloadSeq uint64, body *fsm.Body) {
 			name := func() string {
-				return fmt.Sprintf("message %s of stream %s", stream.Info().GenerationOf(number).MessageID(number), stream.record.GetName())
+				id := stream.Info().GenerationOf(number).MessageID(number)
+				return fmt.Sprintf("message %s of stream %s", id, stream.record.GetName())
 			}
 			visit(payloadSeq, 0, name)
 			if body != nil {

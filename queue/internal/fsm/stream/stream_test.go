@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -117,7 +118,7 @@ func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 			}
 		}
 	}
-	if sub, _ := n.state().Stream("s").Subscription("f"); sub.RetryScheduled != MaxUnfinishedDeliveries ||
+	if sub, _ := n.state().Stream("s").Subscription("f"); sub.RetryScheduled != streams.WindowSize ||
 		sub.Lag != 2*MaxUnfinishedDeliveries || n.state().Overflows()["f"] != (Overflow{Blocked: MaxUnfinishedDeliveries}) {
 		t.Errorf("the subscription is %+v", sub)
 	}
