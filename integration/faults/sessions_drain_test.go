@@ -47,6 +47,9 @@ func testSessionsStayDuringDrain(t *testing.T, c *cluster.Cluster, records harne
 		header := send(1, "", "", "*/*").Header
 		if replica := header.Get("X-Replica"); replica != "" && earlier[replica] == nil {
 			sessions[replica] = header.Get("X-Session")
+			if send(0, "", sessions[replica], "*/*").Header.Get("X-Replica") != replica {
+				return fmt.Errorf("edge 0 does not know yet that replica %s is ready", replica)
+			}
 			earlier[replica] = send(0, endless, sessions[replica], "*/*")
 		}
 		if len(earlier) < 2 {
