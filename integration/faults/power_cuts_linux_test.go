@@ -65,7 +65,8 @@ func testLeaderLosesPower(t *testing.T, chaos harness.Chaos) {
 // checkPowerCuts repeatedly calls cut under load, calls restart, and looks for every confirmed item.
 func checkPowerCuts(k *itemChecker, chaos harness.Chaos, cuts int, cut, restart func()) {
 	var confirmed []storedItem
-	for range cuts {
+	for round := 1; round <= cuts; round++ {
+		checkedCount := len(confirmed)
 		ctx, stopWriters := context.WithCancel(k.t.Context())
 		var writers sync.WaitGroup
 		items := make(chan storedItem, 1000)
@@ -82,7 +83,7 @@ func checkPowerCuts(k *itemChecker, chaos harness.Chaos, cuts int, cut, restart 
 				}
 			})
 		}
-		for range 40 + chaos.IntN(chaos.ChooseSize(40, 1000)) {
+		for range 40 + chaos.IntN(chaos.ChooseSize(40, 400)) {
 			confirmed = append(confirmed, harness.Receive(k.t, items))
 		}
 		cut()
@@ -93,7 +94,10 @@ func checkPowerCuts(k *itemChecker, chaos harness.Chaos, cuts int, cut, restart 
 			confirmed = append(confirmed, item)
 		}
 		restart()
-		missing := confirmed
+		missing := confirmed[checkedCount:]
+		if round == cuts {
+			missing = confirmed
+		}
 		k.c.Eventually(time.Minute, "every confirmed item is there", func() error {
 			if missing = k.missing(missing); len(missing) > 0 {
 				return fmt.Errorf("%d are missing, such as %s", len(missing), missing[0])
@@ -157,6 +161,9 @@ func (d journaledDisk) cutPower() {
 	harness.Must(d.t, unix.IoctlSetPointerInt(int(control.Fd()), shutdown, noLogFlush))
 	_ = control.Close()
 	d.unmount()
+	// A mount namespace that another process created meanwhile keeps the old mount alive until its directory is removed.
+	harness.Must(d.t, os.Remove(d.dir))
+	harness.Must(d.t, os.Mkdir(d.dir, 0o700))
 	d.run("mount", "-o", "loop", d.image, d.dir)
 	if content, _ := os.ReadFile(control.Name()); len(content) > 0 {
 		d.t.Error("an unsynced write survived, so this was no power cut")

@@ -45,8 +45,8 @@ func TestRollbackRecipes(t *testing.T) {
 		}
 		r.upgradeNode()
 		r.writeNewEntries(r.baseHas(`env:"STREAM_BYTES"`))
-		harness.DataClient{T: t, Cluster: r.Cluster}.WriteWithRetry("POST sets/a?ttl=3600000&ttlMode=create", "kept")
-		r.stored = append(r.stored, [2]string{"/data/sets/a", "kept"})
+		harness.DataClient{T: t, Cluster: r.Cluster}.WriteWithRetry("POST sets/a/incr?ttl=3600000&ttlMode=create", "")
+		r.stored = append(r.stored, [2]string{"/data/sets?prefix=a", `"id":"a"`})
 		waitForBodyContaining(r.Cluster, "/history/work", `"Total"`)
 		r.admin.MustRun("backup", r.backup)
 		r.restoreWithOldQueue()

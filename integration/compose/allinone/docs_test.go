@@ -130,6 +130,7 @@ func TestDocsExampleWithoutComposeFile(t *testing.T) {
 		}
 	}
 	runDocumentedCommands(t, dir, procedure[1])
+	eventually(t, "the container serves again", helloCheck(t, "hello"))
 	expectCallSucceeded(t, callInBackup)
 	if status, body, _ := sendRequest(t, "GET", "/async-calls/"+callAfterBackup); status != 404 {
 		t.Errorf("the call after the backup: %d %s", status, body)

@@ -393,6 +393,11 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	})
 	kubectl(t, "apply", "-k", singleNodeOverlay)
 	waitForInstallation(t, "slimfaas", 1)
+	salvage := exec.CommandContext(t.Context(), repoRoot+"/deploy/kubernetes/restore-queue.sh", "slimfaas", "--salvage")
+	salvage.Env = append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
+	if out, err := salvage.CombinedOutput(); err != nil {
+		t.Fatalf("salvaging the single node: %v\n%s", err, out)
+	}
 	uninstallOverlay(t, singleNodeOverlay)
 
 	// The test cluster has a single Kubernetes node, so remove the anti-affinity that spreads the queue's

@@ -256,6 +256,8 @@ func runRestore(_ context.Context, inv *invocation) error {
 		}
 		if oldDataDir != "" {
 			inv.printLine("the old data is in %s", oldDataDir)
+		} else {
+			inv.printLine("%s had no data; if you expected some, check QUEUE_DATA_DIR", inv.dataDir)
 		}
 	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrDirNotEmpty) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
