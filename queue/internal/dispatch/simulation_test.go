@@ -224,7 +224,8 @@ func (s *simulation) checkFinalStates() {
 			continue
 		}
 		c := s.getCall(id)
-		if (c.State == fsm.Succeeded) != (behavior == succeeds) || c.Attempts != s.timesSent[id] || c.Attempts > c.MaxAttempts {
+		if (c.State == fsm.Succeeded) != (behavior == succeeds) || c.Attempts != s.timesSent[id] ||
+			c.Attempts > c.MaxAttempts {
 			s.t.Fatalf("call with behavior %d, sent %d times: %+v", behavior, s.timesSent[id], c)
 		}
 	}
