@@ -156,7 +156,7 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 		}
 		return message.Receipt{ID: id.String()}, nil
 	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,
-		wire.Code_CODE_UNAVAILABLE:
+		wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_STALE:
 		return message.Receipt{}, &EnqueueError{
 			id: id, code: code, reason: result.GetReason(),
 			err: fmt.Errorf("the queue returned %v: %s", code, result.GetDetail()),

@@ -97,6 +97,7 @@ func TestAcceptMapsFailuresToEnqueueError(t *testing.T) {
 		"too large":               {respondWith(wire.Code_CODE_TOO_LARGE), wire.Code_CODE_TOO_LARGE, false},
 		"unavailable":             {respondWith(wire.Code_CODE_UNAVAILABLE), wire.Code_CODE_UNAVAILABLE, false},
 		"idempotency key reused":  {respondWith(wire.Code_CODE_CONFLICT), wire.Code_CODE_CONFLICT, false},
+		"name is held":            {respondWith(wire.Code_CODE_STALE), wire.Code_CODE_STALE, false},
 		"invalid":                 {respondWith(wire.Code_CODE_INVALID), wire.Code_CODE_INVALID, false},
 		"outcome unknown":         {respondWith(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
 		"internal error":          {respondWith(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},

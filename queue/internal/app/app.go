@@ -211,6 +211,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	// The streams learn of a change first, so that the dispatcher never acts on an older declaration.
 	a.functionTable.OnChange(a.streams.OnFunctionChanged)
 	a.functionTable.OnChange(a.onTableChange)
+	a.node.OnChange(a.loadWorkerNames)
+	a.loadWorkerNames(0, nil)
 	a.node.OnChange(a.dispatcher.OnApplied)
 	a.node.OnChange(service.OnApplied)
 	// OnLeading callbacks start when this node becomes the Raft leader.

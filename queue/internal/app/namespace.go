@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -22,6 +24,23 @@ func (a *App) onTableChange(entry *table.Entry) {
 		// Wake recordHomeNamespace. The signal means "there is a Kubernetes workload, and the home namespace
 		// is still unset".
 		a.homeNamespaceNeeded.Send()
+	}
+}
+
+// loadWorkerNames tells the resolver which names workers have, if a log entry or a snapshot has changed them.
+func (a *App) loadWorkerNames(_ uint64, changes []fsm.Change) {
+	hasChanged := changes == nil
+	for i := 0; i < len(changes) && !hasChanged; i++ {
+		hasChanged = changes[i].Topic == fsm.TopicKind && changes[i].KindChange.Kind == workerfsm.Kind.Number
+	}
+	if !hasChanged {
+		return
+	}
+	var affected []string
+	a.node.View(func(m *fsm.Machine) { affected = a.nameResolver.LoadWorkerNames(m) })
+	for _, storedName := range affected {
+		a.streams.OnNameOwnerChanged()
+		a.dispatcher.OnFunctionChanged(storedName)
 	}
 }
 

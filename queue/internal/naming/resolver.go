@@ -28,6 +28,8 @@ type Resolver struct {
 	installNamespace      atomic.Pointer[string]   // the namespace in which SlimFaas is installed; may differ from home
 	lastWatchedNamespaces atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
+	workers workerNames
+
 	mu sync.Mutex
 	// workloadsByTableName maps each name in the function table to its workload (name.namespace). The record
 	// that announces a deletion has no workload, so ApplyTableChange finds it here.
@@ -142,9 +144,23 @@ func (r *Resolver) NamespaceOf(m *fsm.Machine, storedName string) string {
 
 // Lookup returns the function table entry of the function that receives the calls stored under storedName.
 func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
+	if e, ok := r.WorkloadOf(storedName); ok && !r.IsHeldAgainst(storedName, e.Record) {
+		return e, true
+	}
+	// The name may belong to a function that is not a Kubernetes workload.
+	e, ok := r.table.Get(storedName)
+	if !ok || e.Record.GetWorkload() != "" {
+		return nil, false
+	}
+	return e, true
+}
+
+// WorkloadOf returns the Kubernetes workload that has a stored name, even if workers hold that name.
+func (r *Resolver) WorkloadOf(storedName string) (*table.Entry, bool) {
 	home, ok := r.loadedHome()
 	if !ok {
-		return r.table.Get(storedName)
+		e, ok := r.table.Get(storedName)
+		return e, ok && e.Record.GetWorkload() != ""
 	}
 	w := home.toWorkload(storedName)
 	qualified := w.qualified()
@@ -156,15 +172,7 @@ func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 			found = e
 		}
 	}
-	if found != nil {
-		return found, true
-	}
-	// The name may belong to a function that is not a Kubernetes workload.
-	e, ok := r.table.Get(storedName)
-	if !ok || e.Record.GetWorkload() != "" {
-		return nil, false
-	}
-	return e, true
+	return found, found != nil
 }
 
 func hasNewerVersion(a, b *wire.FunctionRecord) bool {
@@ -225,7 +233,11 @@ func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) strin
 		return publicName
 	}
 	if e, ok := r.table.Get(publicName); ok {
-		return r.StoredName(publicName, e.Record.GetWorkload())
+		storedName := r.StoredName(publicName, e.Record.GetWorkload())
+		if r.IsHeldAgainst(storedName, e.Record) {
+			return unusedStoredName
+		}
+		return storedName
 	}
 	if strings.Contains(publicName, namespaceSeparator) {
 		return home.toStoredName(home.toWorkload(publicName))

@@ -4,6 +4,10 @@ import (
 	"context"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // storedNameForNewCall returns the name under which a new call of a function is stored. That name can include
@@ -29,6 +33,49 @@ func (s *Server) storedNameForNewCall(ctx context.Context, function, workload st
 		s.config.Node.View(s.config.Names.LoadHomeNamespace)
 	}
 	return s.config.Names.StoredName(function, workload), nil
+}
+
+// checkNameOwner returns why a call must not be stored under storedName, or "". It keeps the calls of workers and of a
+// workload of another namespace apart, if both have that name.
+func (s *Server) checkNameOwner(a *wire.Accept, id raftcmd.ID, storedName string) (code wire.Code, reason string) {
+	const changingOwner = "the function's name is passing from workers to a workload"
+	names := s.config.Names
+	var workers *wire.FunctionRecord // nil unless the call is for workers
+	if a.GetWorkload() == "" && names.HasHomeNamespace() {
+		if e, ok := s.config.Table.Get(a.GetFunction()); ok && e.Record.GetKind() == wire.KindWorker {
+			workers = e.Record
+		}
+	}
+	if workers == nil && !names.IsWorkerName(storedName) {
+		return wire.Code_CODE_OK, ""
+	}
+	workload, ok := names.WorkloadOf(storedName)
+	if !ok {
+		if a.GetWorkload() != "" { // the edge's function table differs from this node's
+			return wire.Code_CODE_UNAVAILABLE, changingOwner
+		}
+		return wire.Code_CODE_OK, ""
+	}
+	holdReason := names.HoldReason(workload.Record)
+	isForForeignWorkers := workers != nil && naming.IsForeign(workload.Record, workers.GetNamespace())
+	if holdReason == "" && !isForForeignWorkers {
+		return wire.Code_CODE_OK, ""
+	}
+	var isRetry, isInUse bool
+	s.config.Node.View(func(m *fsm.Machine) {
+		_, isRetry = m.Call(id)
+		isInUse = workerfsm.IsInUse(m, storedName)
+	})
+	staysWithWorkers := holdReason != "" && isInUse
+	switch {
+	case isRetry, workers != nil && staysWithWorkers:
+		return wire.Code_CODE_OK, ""
+	case workers != nil:
+		return wire.Code_CODE_STALE, "a workload of another namespace has taken the name. Give the workers another name"
+	case staysWithWorkers:
+		return wire.Code_CODE_STALE, holdReason
+	}
+	return wire.Code_CODE_UNAVAILABLE, changingOwner // the edge retries
 }
 
 // resolveStoredName returns the name under which a function's calls are stored, given the name that an

@@ -241,6 +241,9 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed",
 			max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
 	}
+	if code, reason := su.server.checkNameOwner(a, id, storedName); reason != "" {
+		return refuse(code, reason)
+	}
 	options, invalidReason := su.acceptOptions(a)
 	if invalidReason != "" {
 		return refuse(wire.Code_CODE_INVALID, invalidReason)

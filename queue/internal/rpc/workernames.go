@@ -32,12 +32,13 @@ type workerNameTracker struct {
 	ownersOverQuota map[string]bool
 }
 
-// recordClaim notes that a workload has the name.
-func (n *workerNameTracker) recordClaim(name string) {
+// recordClaim notes that a workload has the name. isHeld is set if it has to wait for workers of another namespace,
+// and the claim is then recorded as false.
+func (n *workerNameTracker) recordClaim(name string, isHeld bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.claimedNames != nil {
-		n.claimedNames[name] = true
+		n.claimedNames[name] = n.claimedNames[name] || !isHeld
 		n.claimAdded.Send()
 	}
 }
@@ -68,15 +69,17 @@ func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 // be called for each change to the function table, and never blocks.
 func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
-		s.workerNames.recordClaim(e.Record.GetName())
 		// Also claim the name under which the workload's calls are stored, which may include its namespace.
-		s.workerNames.recordClaim(s.config.Names.StoredName(e.Record.GetName(), e.Record.GetWorkload()))
+		storedName := s.config.Names.StoredName(e.Record.GetName(), e.Record.GetWorkload())
+		for _, name := range []string{e.Record.GetName(), storedName} {
+			s.workerNames.recordClaim(name, s.config.Names.IsHeldAgainst(name, e.Record))
+		}
 	}
 }
 
 // deleteClaimedNames deletes a worker name and unregisters its workers as soon as a workload takes the name,
 // until ctx is canceled. Otherwise the workers would get the workload's stored calls once the workload is
-// removed.
+// removed. A workload of another namespace waits until nothing is stored under the name.
 func (s *Server) deleteClaimedNames(ctx context.Context) {
 	s.workerNames.swapClaims(map[string]bool{})
 	defer s.workerNames.swapClaims(nil)
@@ -86,8 +89,14 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 	for _, e := range s.config.Table.All() {
 		s.OnFunctionChanged(e)
 	}
+	var held map[string]bool
 	for {
+		var recheck <-chan time.Time
+		if len(held) > 0 {
+			recheck = time.After(minNameScanInterval)
+		}
 		select {
+		case <-recheck:
 		case <-s.workerNames.claimAdded:
 		case <-ctx.Done():
 			return
@@ -95,6 +104,7 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 		claims := s.workerNames.swapClaims(map[string]bool{})
 		var deleteCommand *wire.WorkerCommand
 		s.config.Node.View(func(m *fsm.Machine) {
+			held = s.postponeHeldClaims(m, claims, held)
 			deleteCommand = fsm.StateOf[*workerfsm.State](m).DeleteNamesCommand(claims)
 		})
 		if deleteCommand == nil {
@@ -110,9 +120,37 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 		}
 		// Forget is the protocol's field for the names that the command deletes.
 		for _, name := range deleteCommand.GetForget() {
-			s.workerNames.recordClaim(name) // check again: a worker may have joined in between
+			s.workerNames.recordClaim(name, false) // check again: a worker may have joined in between
 		}
 	}
+}
+
+// postponeHeldClaims leaves in claims the names to delete now, and returns those that stay with their workers until
+// nothing is stored. heldBefore is its previous result.
+func (s *Server) postponeHeldClaims(m *fsm.Machine, claims, heldBefore map[string]bool) (held map[string]bool) {
+	for name := range heldBefore {
+		if !claims[name] {
+			claims[name] = false
+		}
+	}
+	held = map[string]bool{}
+	for name, wasTaken := range claims {
+		workload, isWaiting := s.config.Names.WaitingWorkload(name)
+		switch {
+		case isWaiting && workerfsm.IsInUse(m, name):
+			held[name] = true
+			delete(claims, name)
+			if !heldBefore[name] {
+				s.config.Log.Warn("worker name not passed to a workload of another namespace", "name", name,
+					"fn", workload.Record.GetName(), "reason", s.config.Names.HoldReason(workload.Record))
+			}
+		case isWaiting, wasTaken:
+			claims[name] = true
+		default: // the workload was removed while it waited
+			delete(claims, name)
+		}
+	}
+	return held
 }
 
 // deleteExpiredNames deletes departed names that have expired or exceed Config.MaxUnusedWorkerNames, until ctx is
@@ -158,6 +196,9 @@ func (l leaderAPI) DeleteWorkerNames(ctx context.Context, names []string) error 
 		for _, name := range chunk {
 			if e, ok := l.config.Names.Lookup(name); ok {
 				l.OnFunctionChanged(e) // a workload may have taken the name just before it was reserved
+			}
+			if e, ok := l.config.Names.WaitingWorkload(name); ok {
+				l.OnFunctionChanged(e)
 			}
 		}
 		if err != nil {

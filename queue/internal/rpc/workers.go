@@ -54,7 +54,12 @@ func (s *Server) ChangeWorkers(
 			if result.Code != fsm.OK {
 				plan.response.NotNow = result.Detail
 			}
-			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()); ok {
+			name := change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()
+			e, ok := s.config.Names.WorkloadOf(name)
+			if !ok {
+				e, ok = s.config.Table.Get(name)
+			}
+			if ok {
 				// A workload may have taken the name since the plan was made. If so, this has the worker
 				// unregistered again.
 				s.OnFunctionChanged(e)

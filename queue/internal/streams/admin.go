@@ -25,6 +25,9 @@ func (s *Service) Subscribe(ctx context.Context, name string, generation stream.
 	if !found {
 		return &Error{NotFound, "no such function"}
 	}
+	if reason := s.config.Names.HoldReason(entry.Record); reason != "" {
+		return &Error{Conflict, reason}
+	}
 	declared := declarationOf(entry)
 	if entry.Record.GetKind() == wire.KindWorker && !declared.isComplete {
 		// An older edge would pass private messages and credentials on to an external worker.

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -153,6 +154,12 @@ func (l *leaderLoop) makePlan() *planner {
 	}
 	for _, entry := range l.config.Table.All() {
 		record := entry.Record
+		if reason := names.HoldReason(record); reason != "" {
+			for _, wanted := range declarationOf(entry).streams {
+				p.refusals = append(p.refusals, Refusal{Stream: wanted.Name, Function: record.GetName(), Reason: reason})
+			}
+			continue
+		}
 		storedName := names.StoredName(record.GetName(), record.GetWorkload())
 		// The table briefly has a workload under two names after the watched namespaces have changed.
 		current, found := names.Lookup(storedName)
@@ -179,6 +186,7 @@ func (l *leaderLoop) makePlan() *planner {
 		}
 		p.plan()
 	})
+	slices.SortStableFunc(p.refusals, func(a, b Refusal) int { return cmp.Compare(a.Stream, b.Stream) })
 	l.missingSince = stillMissing
 	if p.nextDeletionUnixMs != 0 {
 		l.schedulePass(time.UnixMilli(p.nextDeletionUnixMs))

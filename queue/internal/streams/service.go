@@ -157,6 +157,9 @@ func (s *Service) OnFunctionChanged(entry *table.Entry) {
 	s.wakeLeader.Send()
 }
 
+// OnNameOwnerChanged takes note that a stored name may have passed from workers to a workload. It never blocks.
+func (s *Service) OnNameOwnerChanged() { s.wakeLeader.Send() }
+
 // IsOpenToExternalWorkers reports whether a worker that connected without credentials may get a message. As with
 // events, every function that names the stream must name it as public.
 func (s *Service) IsOpenToExternalWorkers(d stream.Delivery) bool {

@@ -226,6 +226,11 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 				"new request.",
 		})
 		return
+	case code == wire.Code_CODE_STALE:
+		a.warnings.Warn(a.Log, "async call refused: another namespace has the function's name", err)
+		code = wire.Code_CODE_CONFLICT
+		detail = "The call was not enqueued: a workload and workers of another namespace use the same name. Rename one " +
+			"of them, or see the edge's log for how to free the name."
 	case code != wire.Code_CODE_UNAVAILABLE:
 		a.warnings.Warn(a.Log, "queue rejected an async call as invalid", err)
 		code, detail = wire.Code_CODE_INTERNAL,

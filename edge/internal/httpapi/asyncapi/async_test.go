@@ -95,6 +95,7 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 		"internal error in the queue": {fakeEnqueueError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
 		"full":                        {fakeEnqueueError{wire.Code_CODE_FULL, false}, 429, "none", true},
 		"too large":                   {fakeEnqueueError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
+		"name is held":                {fakeEnqueueError{wire.Code_CODE_STALE, false}, 409, "none", false},
 		"rejected as invalid":         {fakeEnqueueError{wire.Code_CODE_INVALID, false}, 500, "none", false},
 	} {
 		fx := apitest.NewAsyncFixture(t)

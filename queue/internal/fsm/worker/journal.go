@@ -96,3 +96,12 @@ func (s *State) ChangesSince(nowUnixMs int64, knownRevision uint64) *wire.WatchW
 	}
 	return response
 }
+
+// NamesChangedSince returns the current revision and the names that have changed since knownRevision. names is nil if
+// that revision is too old to tell.
+func (s *State) NamesChangedSince(knownRevision uint64) (names map[string]bool, revision uint64) {
+	if knownRevision == s.revision() {
+		return map[string]bool{}, knownRevision
+	}
+	return s.journal.changedSince(knownRevision), s.revision()
+}

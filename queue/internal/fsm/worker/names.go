@@ -20,8 +20,8 @@ import (
 // The code in this file only reads State, to tell the Raft leader which records to delete. The calls stored
 // under a name go to workers if and only if the name has a record. A record must therefore stay while calls
 // are stored under its name, and must go as soon as a deployed workload (such as a Kubernetes Deployment)
-// takes that name. While only results, keys or stream messages remain, a removed name is reserved: its record
-// shrinks to what keeps other namespaces out.
+// takes that name, which one of another namespace cannot while the name is in use. While only results, keys or
+// stream messages remain, a removed name is reserved: its record shrinks to what keeps other namespaces out.
 
 const (
 	// quotaBytesPerName converts the limit on the number of unused names (maxNames in NamesToEvict) into a limit
