@@ -27,14 +27,18 @@ func parseIdempotencyKey(header http.Header) (string, error) {
 
 // hashKey returns wire.PublishMessage.Key. It covers who the publisher is, so that nobody can suppress a message by
 // publishing it first to other subscribers or with fewer permissions. bodyHash is nil if the body is in stored.
-func hashKey(key, keyHolder string, m *wire.PublishMessage, stored *wire.StoredRequest, bodyHash hash.Hash) []byte {
+func hashKey(
+	key string, info *httpapi.RequestInfo, m *wire.PublishMessage, stored *wire.StoredRequest, bodyHash hash.Hash,
+) []byte {
 	fingerprint := message.Fingerprint(stored)
 	if bodyHash != nil {
 		fingerprint = message.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
 	}
 	caller := m.GetCaller()
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, keyHolder, caller.GetNamespace(),
-		caller.GetInNamespace(), stored.GetPublisher().GetExternal()))
+	// Local processes share the loopback address, so each of them passes for a replica while any replica runs.
+	isConfined := caller.GetInNamespace() && !info.Caller.Addr.IsLoopback()
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, info.Caller.KeyHolder,
+		caller.GetNamespace(), isConfined, stored.GetPublisher().GetExternal()))
 	return sum[:]
 }
 

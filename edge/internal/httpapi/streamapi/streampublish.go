@@ -173,7 +173,7 @@ func (s *Routes) publish(
 	m.Anonymous = info.Caller.Kind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	key, keyErr := parseIdempotencyKey(r.Header)
 	if key != "" {
-		m.Key = hashKey(key, info.Caller.KeyHolder, m, stored, bodyHash)
+		m.Key = hashKey(key, info, m, stored, bodyHash)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), async.AcceptTimeout)
 	defer cancel()

@@ -130,3 +130,32 @@ func TestHeadOfMessageBodyHasOnlyItsSize(t *testing.T) {
 		t.Errorf("%d %v %.100s", w.Code, w.Header(), w.Body)
 	}
 }
+
+func TestIdempotencyKeyFollowsAudience(t *testing.T) {
+	t.Parallel()
+	fx := newStreamFixture()
+	keyOf := func(peer string) string {
+		t.Helper()
+		w := apitest.DoRequest(fx.API.InternalHandler(), peer, "POST", "/publish-stream/orders", "Idempotency-Key: q")
+		if w.Code != http.StatusAccepted {
+			t.Fatalf("%s: %d %s", peer, w.Code, w.Body)
+		}
+		return string(fx.published.GetKey())
+	}
+	asleep := keyOf(apitest.LoopbackPeer)
+	fx.addReplica("local", "home", "127.0.0.1", function.Trusted)
+	if keyOf(apitest.LoopbackPeer) != asleep {
+		t.Error("the key of a local publisher changed when a replica started")
+	}
+
+	fx.addReplica("system", "home", "10.1.0.1", function.Trusted)
+	fx.addReplica("billing", "a", "10.1.0.2", function.Trusted)
+	seen := []string{asleep}
+	for _, peer := range []string{"10.1.0.1:1", "10.1.0.2:1"} {
+		key := keyOf(peer)
+		if slices.Contains(seen, key) {
+			t.Errorf("%s shares its key with another audience", peer)
+		}
+		seen = append(seen, key)
+	}
+}
