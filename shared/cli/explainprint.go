@@ -183,9 +183,7 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	))
 	rows.add("Held open by", result.describeHolders())
 	rows.add("Async calls", result.AsyncThrottleReason)
-	if activity.NextAttemptInMs != nil {
-		rows.add("Next attempt", "in "+formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond))
-	}
+	rows.add("Next attempt", result.describeNextAttempt())
 	if activity.LastActiveAgoMs != nil {
 		rows.add("Last active", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
 	}
@@ -196,6 +194,24 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	}
 	rows.add("Port", result.PortExplanation)
 	return rows
+}
+
+// describeNextAttempt says when the next delayed call is due, or what a due one waits for.
+func (result *explanation) describeNextAttempt() string {
+	switch activity := &result.Activity; {
+	case activity.NextAttemptInMs == nil:
+		return ""
+	case *activity.NextAttemptInMs > 0:
+		return "in " + formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond)
+	case result.Replicas.Ready == 0:
+		return "due, but no replica is ready"
+	case activity.RunningAsync+activity.AwaitingCallback > 0:
+		return "due, behind " + pluralize(activity.RunningAsync+activity.AwaitingCallback, "call") +
+			" in progress (concurrency is limited, and calls lost in a crash are retried one at a time)"
+	case result.AsyncThrottleReason != "":
+		return "due, but the function has responded that it is busy"
+	}
+	return "due now"
 }
 
 // describeHolders names the clients with the oldest standing connections.

@@ -56,8 +56,9 @@ func NotFound() problem.Problem {
 func Gone(earliestID *string) problem.Problem {
 	return problem.Problem{
 		Status: http.StatusGone, Type: "urn:slimfaas:message-expired", Title: "Message expired",
-		Detail: "This position is no longer in the stream: the message has expired, or the stream was deleted and " +
-			"created again. EarliestMessageId is the oldest message that is left.",
+		Detail: "This position is no longer in the stream: the message has expired, the stream was deleted and " +
+			"created again, or the queue was restored from a backup that is older than the message. " +
+			"EarliestMessageId is the oldest message that is left.",
 		Extra: map[string]any{fieldEarliest: earliestID},
 	}
 }

@@ -68,7 +68,7 @@ func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *st
 	case err == nil, ctx.Err() != nil: // cancellation also fails the read
 		return "", false
 	case errors.Is(err, queueclient.ErrContentLost):
-		return err.Error(), true
+		return err.Error() + "; a redrive cannot help, so send the call again and purge this one", true
 	case errors.Is(err, errChecksum):
 		d.opts.Log.Error("request aborted: stored body does not match its checksum",
 			"call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())

@@ -74,7 +74,7 @@ func (f *Function) startHint() string {
 // hangHint returns the remedy for a function whose calls do not end.
 func (f *Function) hangHint() string {
 	return fmt.Sprintf("Run `slimfaas explain %[1]s` to see what is in progress. "+
-		"If the replicas hang, replace them with `slimfaas restart %[1]s`.", f.Name)
+		"If the replicas hang, replace them with `slimfaas restart %[1]s --force`, which aborts their calls.", f.Name)
 }
 
 func checkCrashing(f *Function, _ time.Time) (Issue, bool) {

@@ -41,3 +41,11 @@ func TestStalledQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForHangingCallsSkipsDrain(t *testing.T) {
+	t.Parallel()
+	f := Function{Name: "f", Stall: Stall{Cause: wire.StallNoResponse}}
+	if remedy := f.describeStall(time.Minute).Remedy; !strings.Contains(remedy, "`slimfaas restart f --force`") {
+		t.Errorf("got %q", remedy)
+	}
+}

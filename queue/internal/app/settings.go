@@ -85,7 +85,7 @@ type Retention struct {
 	// URL path /data, which is unrelated to DataDir.
 	StoreBytes uint64 `env:"STORE_BYTES" envDefault:"1073741824" doc:"Maximum total size of all values and files in /data, in bytes. Each item counts as at least 1 KiB. With 0, nothing can be stored."`
 	// StreamBytes and MaxStreams limit all streams together.
-	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, processed messages are evicted first, then those of streams without subscribers. When only unprocessed ones remain, publishers get 429. Streams never use more than half of the free disk space. With 0, nothing can be published."`
+	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, processed messages are evicted first, then dead letters, then the messages of streams without subscribers. When only unprocessed ones remain, publishers get 429. Streams never use more than half of the free disk space. With 0, nothing can be published."`
 	MaxStreams  uint32 `env:"MAX_STREAMS" envDefault:"1000" doc:"Maximum number of streams. The last tenth is reserved for streams that functions subscribe to, and publishing to a further new stream gets 429."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters, and its stream subscriptions before they end. A worker function is removed this long after its last worker disconnects."`

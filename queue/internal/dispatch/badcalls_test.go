@@ -188,3 +188,23 @@ func TestStallNamesItsCause(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryThirdRefusalOfNewCallsPausesReplica(t *testing.T) {
+	t.Parallel()
+	fx, edge, ids := newSingleReplica(t, 1, 8)
+	start := fx.now
+	for i, id := range ids {
+		timeout := 10 * time.Second
+		if i%refusalsBeforePause == 0 {
+			timeout = time.Minute
+		}
+		att := fx.awaitGrants(edge, timeout)[0]
+		if att.ID != id {
+			t.Fatalf("attempt %d is not for the oldest untried call", i)
+		}
+		fx.respondBusy(edge, att, 429, time.Minute)
+	}
+	if waited := fx.now.Sub(start); waited < 2*time.Minute || waited > 150*time.Second {
+		t.Errorf("the eighth call waited for %s", waited)
+	}
+}

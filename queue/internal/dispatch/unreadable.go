@@ -14,7 +14,8 @@ const unreadableRetryDelay = 5 * time.Second
 // Otherwise the call waits for a repair, without using an attempt or holding up other calls.
 func unreadableResult(err error) attemptResult {
 	if errors.Is(err, statestore.ErrLost) {
-		result := releasedResult("not sent: " + statestore.ErrLost.Error())
+		result := releasedResult("not sent: " + statestore.ErrLost.Error() +
+			"; a redrive cannot help, so send the call again and purge this one")
 		result.isRefused = true
 		return result
 	}

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -13,7 +14,7 @@ func TestCallWaitsForRepairUnlessItsPayloadIsLost(t *testing.T) {
 		t.Errorf("damaged: %+v", got)
 	}
 	got = decideOutcome(0, retryPolicy{attemptCount: 1, maxAttempts: 4}, unreadableResult(statestore.ErrLost))
-	if got.Outcome != raftcmd.OutcomeDead {
+	if got.Outcome != raftcmd.OutcomeDead || !strings.Contains(got.Error, "send the call again and purge") {
 		t.Errorf("lost: %+v", got)
 	}
 }

@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestExplainSaysWhatDueRetryWaitsFor(t *testing.T) {
+	t.Parallel()
+	for want, tc := range map[string]struct {
+		inMs           int64
+		ready, running int
+	}{
+		"in 5": {5000, 1, 1}, "no replica": {0, 0, 0}, "behind 1 call in progress": {0, 1, 1}, "due now": {0, 1, 0},
+	} {
+		var e explanation
+		e.Activity.NextAttemptInMs = &tc.inMs
+		e.Activity.RunningAsync = tc.running
+		e.Replicas.Ready = tc.ready
+		if got := e.describeNextAttempt(); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
