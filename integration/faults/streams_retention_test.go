@@ -49,7 +49,7 @@ func TestStreamRetention(t *testing.T) {
 		}
 		got, gone := s.Metadata(), s.WaitForStatus(http.MethodGet, "/messages/"+firstID, http.StatusGone)
 		if got.RetainedMessageCount != maxLength || harness.MessageSequence(got.EarliestMessageID) != count-maxLength+1 ||
-			!strings.Contains(string(gone), got.EarliestMessageID) {
+			!strings.Contains(string(gone), got.EarliestMessageID) || !strings.Contains(string(gone), "restored") {
 			t.Errorf("the stream has %+v, and its first message is %s", got, gone)
 		}
 	})
@@ -185,4 +185,47 @@ func TestStreamCapacity(t *testing.T) {
 		}
 	}
 	c.WaitForAgreement(harness.StreamTimeout)
+}
+
+// A publisher's key outlasts the replicas of its subscriber, and the subscriber is named when it blocks publishers.
+func TestStreamWithPausedSubscriber(t *testing.T) {
+	harness.LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Env: []string{"QUEUE_STREAM_BYTES=2000000"},
+		Functions: harness.NewRecords(t).FunctionsYAML(
+			harness.Function{Name: "mail", Annotations: map[string]string{"SubscribeStream": "orders"}}),
+	})
+	s := harness.StreamClient{T: t, Cluster: c, Stream: "orders"}
+	s.WaitForSubscribers("mail")
+	cli := harness.NewCLI(t, c)
+	for _, command := range []string{"pause mail", "resume mail", "pause mail"} {
+		cli.Run(command, 0, "")
+		if command == "resume mail" {
+			s.WaitForAcknowledged("mail", 1)
+		}
+		status, body, err := c.Do(0, http.MethodPost, "/publish-stream/orders", http.Header{"Idempotency-Key": {"q"}}, nil)
+		harness.Must(t, harness.CheckStatus(status, http.StatusAccepted, body, err))
+		if s.Latest() != 1 {
+			t.Fatalf("after %q, a repetition was stored: %s", command, body)
+		}
+	}
+
+	c.Eventually(harness.StreamTimeout, "the publisher gets 429", func() error {
+		status, body, err := c.Do(0, http.MethodPost, "/publish-stream/orders", nil, make([]byte, 400_000))
+		return harness.CheckStatus(status, http.StatusTooManyRequests, body, err)
+	})
+	waitForProblem := func(want bool) {
+		c.Eventually(harness.StreamTimeout, fmt.Sprintf("problem reported: %t", want), func() error {
+			_, metrics, err := c.Get(0, "/metrics")
+			if strings.Contains(string(metrics), `{function="mail",kind="stream-full"} 1`) != want {
+				return harness.ErrConditionNotMet
+			}
+			return err
+		})
+	}
+	waitForProblem(true)
+	cli.Run("doctor", 1, "get 429, because mail lags")
+	cli.Run("explain mail", 0, "get 429, because mail lags")
+	cli.Run("calls mail --cancel", 0, "")
+	waitForProblem(false)
 }

@@ -114,3 +114,7 @@ type Subscription struct {
 	DroppedCount *uint64 `json:"DroppedCount,omitempty"`
 	Snapshot
 }
+
+// NeverExpiredMs is the ExpiredAgoMs of a wire.StreamProblem whose function has lost nothing, but whose backlog has
+// reached Limit, so that publishers get 429. An older edge ignores an expiry that long ago.
+const NeverExpiredMs = 1 << 42

@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -38,7 +39,8 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 	for _, p := range queueStats.GetStreamProblems() {
 		input.StreamProblems = append(input.StreamProblems, health.StreamProblem{
 			Stream: p.GetStream(), Function: p.GetFunction(), Refusal: p.GetRefusal(), Limit: p.GetLimit(),
-			SinceLastExpiry: time.Duration(p.GetExpiredAgoMs()) * time.Millisecond,
+			BlocksPublishers: p.GetExpiredAgoMs() == streams.NeverExpiredMs,
+			SinceLastExpiry:  time.Duration(p.GetExpiredAgoMs()) * time.Millisecond,
 		})
 	}
 	for _, s := range queueStats.GetLateSchedules() {

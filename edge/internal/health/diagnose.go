@@ -90,7 +90,7 @@ var checks = []struct {
 	{"queue", []Kind{FunctionTableNotSynced, NoQueueLeader, NodeDown}, checkQueue},
 	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
 	{"functions", []Kind{Crashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
-	{"async calls", []Kind{StreamRefused, StreamExpired, DeadLetters}, checkStoredState("no dead letters")},
+	{"async calls", []Kind{StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkStoredState("no dead letters")},
 	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
 	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},
 	{"disk", []Kind{StoreFull}, checkDisks},

@@ -31,13 +31,14 @@ const (
 	NamespaceNotWatched    Kind = "unwatched"
 	StreamRefused          Kind = "stream-refused"
 	StreamExpired          Kind = "stream-expired"
+	StreamFull             Kind = "stream-full"
 )
 
 // KindsBySeverity lists all kinds, most severe first. If one kind of issue can cause another, it is listed
 // first.
 var KindsBySeverity = []Kind{
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
-	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, StreamRefused, StreamExpired, DeadLetters,
+	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, StreamFull, StreamRefused, StreamExpired, DeadLetters,
 	StoreFull, NamespaceNotWatched,
 }
 

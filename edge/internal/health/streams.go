@@ -13,7 +13,7 @@ import (
 // can clear the issue.
 const expiryNoticeDuration = time.Hour
 
-// StreamProblem is a function that misses messages of a stream.
+// StreamProblem is a function that misses messages of a stream, or blocks its publishers.
 type StreamProblem struct {
 	Stream, Function string
 	// Refusal says why the function is not subscribed. If it is empty, messages have left the stream before the
@@ -21,6 +21,8 @@ type StreamProblem struct {
 	Refusal         string
 	SinceLastExpiry time.Duration
 	Limit           string // the setting that caused the last expiry; empty if unknown
+	// BlocksPublishers means that nothing was missed, but the function's backlog has reached Limit.
+	BlocksPublishers bool
 }
 
 // findStreamIssues reports the functions that miss stream messages, with at most one issue of each kind per function.
@@ -29,6 +31,10 @@ func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 	refusals := map[string][]string{}
 	limits := map[string][]string{}
 	for _, s := range problems {
+		if s.BlocksPublishers {
+			issues = append(issues, describeFullStream(s))
+			continue
+		}
 		if s.Refusal == "" && s.SinceLastExpiry < expiryNoticeDuration {
 			expired.add(s.Function, s.Stream)
 			limits[s.Function] = append(limits[s.Function], s.Limit)
@@ -55,6 +61,16 @@ func findStreamIssues(problems []StreamProblem) (issues []Issue) {
 		})
 	}
 	return issues
+}
+
+func describeFullStream(s StreamProblem) Issue {
+	return Issue{
+		Kind: StreamFull, Severity: Warning, Function: s.Function,
+		Text:   fmt.Sprintf("Publishers get 429, because %s lags behind the stream %s.", s.Function, s.Stream),
+		Reason: "Streams are full of unprocessed messages, and this one has the largest backlog.",
+		Remedy: fmt.Sprintf("See the lag with `slimfaas streams`. Resume or fix the function, drop all its waiting calls "+
+			"with `slimfaas calls %s --cancel`, or increase %s.", s.Function, s.Limit),
+	}
 }
 
 func describeLimits(limits []string) string {

@@ -38,6 +38,7 @@ var mergedTextFormats = map[Kind]string{
 	CallsStuck:         "Calls to %d functions are stuck.",
 	ScheduleFailing:    "Schedules of %d jobs are failing.",
 	StreamRefused:      "Stream subscriptions of %d functions were refused.",
+	StreamFull:         "Publishers get 429, because %d functions lag behind their streams.",
 	StreamExpired:      "%d functions missed stream messages.",
 }
 

@@ -3,9 +3,11 @@ package rpc
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	streamfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -13,7 +15,7 @@ import (
 const maxStreamProblems = 1_000
 
 // streamProblems returns the functions that miss stream messages: first those whose subscription was refused, and
-// then those whose messages have expired most recently.
+// then those whose messages have expired most recently. Before them comes the one whose backlog blocks publishers.
 func (s *Server) streamProblems(nowUnixMs int64) (problems []*wire.StreamProblem) {
 	if s.config.Streams == nil {
 		return nil
@@ -42,6 +44,11 @@ func (s *Server) streamProblems(nowUnixMs int64) (problems []*wire.StreamProblem
 	if len(problems) > maxStreamProblems {
 		slices.SortStableFunc(problems, func(a, b *wire.StreamProblem) int {
 			return cmp.Compare(a.GetExpiredAgoMs(), b.GetExpiredAgoMs())
+		})
+	}
+	if cause, ok := s.config.Streams.Backpressure(time.UnixMilli(nowUnixMs)); ok {
+		problems = slices.Insert(problems, 0, &wire.StreamProblem{
+			Stream: cause.Stream, Function: cause.Function, Limit: cause.Limit, ExpiredAgoMs: streams.NeverExpiredMs,
 		})
 	}
 	return problems[:min(len(problems), maxStreamProblems)]

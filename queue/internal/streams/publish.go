@@ -101,6 +101,9 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 		command.MaxBytes = min(s.config.MaxBytes, (state.UsedBytes()+freeBytes)/2)
 		result = state.CheckAppend(m, command, len(p.Payload), max(m.NowUnixMs(), time.Now().UnixMilli()))
 	})
+	if isCausedByBacklog(result) {
+		s.lastRejection.Store(&rejection{command: command, payloadSize: len(p.Payload), at: time.Now()})
+	}
 	switch {
 	case result.IsDuplicate || result.Code == fsm.NotFound:
 	case diskFullReason != "":

@@ -52,8 +52,9 @@ type Service struct {
 	declarations declarations
 	wakeLeader   notify.Signal
 	// pendingSync is not nil while the leader has yet to apply a change of the declarations.
-	pendingSync atomic.Pointer[pendingSync]
-	refusals    atomic.Pointer[[]Refusal]
+	pendingSync   atomic.Pointer[pendingSync]
+	refusals      atomic.Pointer[[]Refusal]
+	lastRejection atomic.Pointer[rejection]
 }
 
 // New returns a Service.

@@ -107,3 +107,19 @@ func (s *Stream) overflow(sub *subscription) Overflow {
 	}
 	return Overflow{Ready: count}
 }
+
+// LargestBacklog returns the stream whose unprocessed messages take the most space, or nil if there are none.
+func (s *State) LargestBacklog(onlyAnonymous bool) (largest *Stream) {
+	var largestBytes uint64
+	for _, stream := range s.Streams() {
+		bytes := stream.backlog.bytes
+		if onlyAnonymous {
+			bytes = stream.anonymousBytes()
+		}
+		if bytes > largestBytes {
+			largest = stream
+			largestBytes = bytes
+		}
+	}
+	return largest
+}
