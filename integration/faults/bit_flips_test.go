@@ -231,7 +231,8 @@ func (f *bitFlipper) checkBackup() {
 	f.victim.mustShell("queue inspect queue.backup")
 	content, err := os.ReadFile(filepath.Join(f.c.State, "queue.backup"))
 	harness.Must(f.t, err)
-	missing := slices.DeleteFunc(slices.Clone(f.items), func(i storedItem) bool { return bytes.Contains(content, i.body()) })
+	isInBackup := func(i storedItem) bool { return bytes.Contains(content, i.body()) }
+	missing := slices.DeleteFunc(slices.Clone(f.items), isInBackup)
 	if err := f.checkLoss(missing); err != nil {
 		f.t.Errorf("a bad backup verifies: %v", err)
 	}
