@@ -28,7 +28,7 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	deadLetterID := cli.Run("call library /status/400 --async", 0, "")
 	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
 	cli.Run("dead-letters list", 0, deadLetterID)
-	cli.Run("dead-letters list", 0, "GET     /status/400\n")
+	cli.Run("dead-letters list", 0, "GET     /status/400  400\n")
 	cli.Run("dead-letters redrive library", 0, "1 dead letter of library queued for retry")
 	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
 	cli.Run("dead-letters purge library "+deadLetterID, 0, "1 dead letter of library deleted")
