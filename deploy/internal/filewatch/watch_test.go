@@ -239,11 +239,20 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 	startedAt := time.Now()
 	p.expectReport("one of many files", func() { p.write("data/7/700.json", "1") }, "data/7/700.json")
 	t.Logf("reported after %v", time.Since(startedAt))
-	p.expectReport("many at once", func() {
-		for i := range 2000 {
-			p.write(fmt.Sprintf("data/%d/%d.json", i/100, i), "2")
+	// On a busy machine this process may be descheduled, which rightly ends a burst of changes.
+	bursts := 1
+	lastWriteAt := time.Now()
+	for i := range 2000 {
+		p.write(fmt.Sprintf("data/%d/%d.json", i/100, i), "2")
+		now := time.Now()
+		if now.Sub(lastWriteAt) > debounceDelay/2 {
+			bursts++
 		}
-	}, "data/0/0.json")
+		lastWriteAt = now
+	}
+	if got := p.waitForReports(); len(got) == 0 || len(got) > bursts || got[0] != "data/0/0.json" {
+		t.Errorf("%d bursts of changes were reported as %q", bursts, got)
+	}
 }
 
 func TestWatchFailsForMissingDirectory(t *testing.T) {
