@@ -27,6 +27,7 @@ func (s *stack) exerciseStreams() {
 	s.expect(416, "GET "+message+"/body", "Range: bytes=100-")
 	s.expect(200, "GET "+stream+"/functions")
 	s.expect(200, "GET "+subscription+"/replay?from=1h")
+	s.expect(200, "HEAD "+subscription+"/replay?from=1h")
 	s.expect(200, "POST "+subscription+"/replay?from=1h")
 	s.expect(400, "POST "+subscription+"/replay?from=soon")
 
