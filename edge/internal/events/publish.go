@@ -110,11 +110,12 @@ func (p *Publisher) Publish(
 		onDone()
 		return nil, true, errClosed
 	}
+	getsCredentials := p.credentialsFilter(caller.Addr, forwardCredentials) // the delivery may outlive caller
 	results := make(chan []*wire.EventResult, 1)
 	go func() {
 		defer untrack()
 		defer onDone()
-		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(caller.Addr, forwardCredentials))
+		results <- p.deliverEvent(ctx, event, subscribers, request, getsCredentials)
 	}()
 	return results, true, nil
 }
@@ -222,7 +223,10 @@ func (p *Publisher) deliverEvent(
 	for _, s := range shares {
 		callGoroutines.Go(func() { startDeliveries(p.delegateShare(ctx, s)) })
 	}
-	startDeliveries(local)
+	if len(local) > 0 {
+		startDeliveries(local[1:])
+		local[0].run(ctx) // saves a goroutine, and the growth of its stack
+	}
 	callGoroutines.Wait()
 	// Start from an empty slice, so that the report is never nil.
 	results := slices.Concat([]*wire.EventResult{}, slices.Concat(resultsBySubscriber...))
