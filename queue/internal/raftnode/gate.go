@@ -51,6 +51,9 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 	if !isGated {
 		return nil, nil
 	}
+	if g.node.hasFailed.Load() && (messageType == admission.Entries || messageType == admission.Snapshot) {
+		return nil, admission.ErrNotAcceptingEntries // the data must stay as the error has described it
+	}
 	sender := ""
 	if header, ok := message.(raft.WithRPCHeader); ok {
 		sender = string(header.GetRPCHeader().ID)

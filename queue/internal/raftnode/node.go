@@ -74,8 +74,9 @@ type Node struct {
 	membershipMu sync.Mutex         // serializes membership changes, including their I/O
 	damage       damageTracker
 
-	fatalErr chan error // buffered; receives the first fatal error
-	failOnce sync.Once
+	fatalErr  chan error // buffered; receives the first fatal error
+	failOnce  sync.Once
+	hasFailed atomic.Bool
 	// lifetime is canceled during Stop, which then waits for the goroutines in background.
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
@@ -253,6 +254,7 @@ func (n *Node) recordIfDiskError(err error) {
 // fail reports a fatal error on the FatalError channel. Only the first call has an effect.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
+		n.hasFailed.Store(true)
 		err = n.withAdvice(err)
 		n.log.Error("queue node failed", "err", err)
 		n.fatalErr <- err
