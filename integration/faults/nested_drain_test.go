@@ -94,7 +94,8 @@ func getStatus(ctx context.Context, target string) string {
 func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Records) {
 	get := func(target string) string { return getStatus(t.Context(), target) }
 	first := n.chain[0]
-	if status := get(chainURL(c, n.chain...)); status != "200 OK" {
+	// Both edges must know the replica of front before they can recognize its calls.
+	if status := get(chainURL(c, append([]string{"front", "front"}, n.chain...)...)); status != "200 OK" {
 		t.Fatalf("without a drain: %s", status)
 	}
 	gate := filepath.Join(t.TempDir(), "gate")

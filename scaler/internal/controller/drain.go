@@ -131,7 +131,8 @@ func (t *leaderTerm) replicasAwaitingCallbacks(f *decide.Function) []string {
 // nestedCalls returns the replicas that take nested calls while other calls are held back.
 func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire.NestedCalls {
 	withoutDrain := st.turn.NestedCalls
-	if st.decisionInput.Paused && st.decisionInput.RunningRequests() > 0 { // calls are refused before the drain begins
+	// A pause refuses calls before its drain begins, when the edges may not have reported the latest requests yet.
+	if st.decisionInput.Paused && st.decision.BlockingPausedFunction != "" {
 		withoutDrain = wire.NestedCalls_NESTED_CALLS_FROM_ALL
 	}
 	if st.drain == nil && withoutDrain == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED &&
