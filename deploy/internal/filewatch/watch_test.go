@@ -241,7 +241,8 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 	t.Logf("reported after %v", time.Since(startedAt))
 	// On a busy machine this process may be descheduled, which rightly ends a burst of changes.
 	bursts := 1
-	lastWriteAt := time.Now()
+	startedAt = time.Now()
+	lastWriteAt := startedAt
 	for i := range 2000 {
 		p.write(fmt.Sprintf("data/%d/%d.json", i/100, i), "2")
 		now := time.Now()
@@ -250,7 +251,9 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 		}
 		lastWriteAt = now
 	}
-	if got := p.waitForReports(); len(got) == 0 || len(got) > bursts || got[0] != "data/0/0.json" {
+	got := p.waitForReports()
+	bursts += int(time.Since(startedAt) / maxDebounceDelay) // a long burst is reported in parts
+	if len(got) == 0 || len(got) > bursts || got[0] != "data/0/0.json" {
 		t.Errorf("%d bursts of changes were reported as %q", bursts, got)
 	}
 }
