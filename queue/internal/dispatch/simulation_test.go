@@ -27,7 +27,7 @@ const (
 // Healthy calls all succeed among bad ones, for random mixes, limits and timings, and across changes of the leader.
 // Each subtest is named after its seed.
 func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
-	testkit.SkipUnderRace(t)
+	testkit.SkipUnderRace(t) // CPU-heavy, and each simulation has one goroutine
 	t.Parallel()
 	seeds := uint64(60)
 	maxHealthy := 300
