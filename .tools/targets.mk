@@ -2,6 +2,8 @@
 .PHONY: linters vuln tools protobuf docs tidy pins last-release apidiff verify
 # LINT_PREBUILT=dir uses the golangci-lint in that directory instead of building the pinned version.
 golangci = "$(or $(LINT_PREBUILT),$(CURDIR)/bin/tools)/golangci-lint" run --config $(root)/.golangci.yml ./...
+# Cached findings contain absolute paths. With those of another checkout, the exclusions by path would not match.
+linters: export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 linters: $(if $(LINT_PREBUILT),,bin/tools/golangci-lint)
 	@cd integration && go run ./docs check
 	@test -z "$$(gofmt -l $(MODULES))" || { gofmt -l $(MODULES); exit 1; }
