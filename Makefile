@@ -8,7 +8,9 @@ export GOTOOLCHAIN := go1.26.12
 # Go compiles every package again for each combination of these settings, so all targets use the same one. Only race
 # builds use cgo. user_go_env restores the user's settings.
 user_go_env := CGO_ENABLED='$(CGO_ENABLED)' GOFLAGS='$(GOFLAGS)'
-export GOFLAGS := $(filter-out -trimpath,$(or $(GOFLAGS),$(shell GOTOOLCHAIN=local go -C / env GOFLAGS))) -trimpath
+user_go_flags := $(or $(GOFLAGS),$(shell GOTOOLCHAIN=local go -C / env GOFLAGS))
+# The linters run go vet. Run by go test, it would analyze all dependencies again.
+export GOFLAGS := $(filter-out -trimpath -vet=off,$(user_go_flags)) -trimpath -vet=off
 export CGO_ENABLED := 0
 MODULES  := shared edge queue scaler deploy integration
 VERSION  ?= $(shell git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)

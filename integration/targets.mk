@@ -21,8 +21,7 @@ race-cache: bin/race/detector # compile the packages and their tests with the ra
 .PHONY: unit unit-plain unit-race
 # Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests take longest
 # and start first. With the race detector they run on their own, because their elections are sensitive to load.
-# The linters run go vet.
-unit_flags := -vet=off -ldflags="-s -w" -timeout 5m -parallel 6
+unit_flags := -ldflags="-s -w" -timeout 5m -parallel 6
 race_skipping_packages = \
   $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.SkipUnderRace' $(addprefix ./,$(MODULES)))))
 unit-plain: # run the unit tests without the race detector
@@ -47,7 +46,7 @@ unit-cache:
 # The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in
 # upgrade skip themselves without BASE. manual and transparency have targets of their own. The others are quick.
 quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers|manual|transparency)$$')
-processes = go test -vet=off -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
+processes = go test -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
 short_packages := ./e2e ./upgrade ./clients
 # These tests in e2e generate load or inject faults. Without the race detector, they are part of the long tests.
 heavy_e2e_tests := ^Test(Chaos|AcceptedCallsSurviveRepeatedKills|ETagsGrow|LargeBodies|PerCaller)

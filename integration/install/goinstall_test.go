@@ -15,6 +15,9 @@ const repoPath = "github.com/slimfaas/slimfaas"
 // server, here a local directory. `go install` ignores go.work, so the test first runs `make pins`, which
 // pins the versions of this repository's other modules in go.mod.
 func TestGoInstall(t *testing.T) {
+	if os.Getenv("SLIMFAAS_FULL") == "" {
+		t.Skip("it compiles the product once more; make e2e-install runs it")
+	}
 	for _, program := range []string{"go", "git"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("there is no program %s", program)
