@@ -35,6 +35,10 @@ type History struct {
 	WakeP50Ms []float64 `json:"WakeP50Ms,omitempty"`
 	WakeP95Ms []float64 `json:"WakeP95Ms,omitempty"`
 	Total     Totals    `json:"Total"`
+	// Backlog is the highest number of async calls and stream messages that waited for an attempt. Each queue
+	// node keeps it in memory, so it is unknown before BacklogSince. An older queue sends neither.
+	Backlog      []uint64 `json:"Backlog,omitempty"`
+	BacklogSince int64    `json:"BacklogSince,omitempty"`
 }
 
 // Totals summarizes a time span: the number of calls, failed calls (Errors) and cold starts (Wakes), the mean

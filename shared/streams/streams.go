@@ -60,6 +60,10 @@ type Stream struct {
 	// Functions and Refused (extensions) are set only if the request had details=true.
 	Functions []Subscription `json:"Functions,omitempty"`
 	Refused   []Refusal      `json:"Refused,omitempty"`
+	// Unread (extension) is true if the stream receives messages, but has neither a subscriber nor a reader.
+	// SimilarName is then a stream that the publisher may have meant, if any. Both need details=true.
+	Unread      bool   `json:"Unread,omitempty"`
+	SimilarName string `json:"SimilarName,omitempty"`
 	Snapshot
 }
 
@@ -75,6 +79,9 @@ type Message struct {
 	AppendedAt  time.Time `json:"AppendedAt"`
 	ContentType *string   `json:"ContentType"`
 	PayloadSize uint64    `json:"PayloadSize"` // of the body, in bytes
+	// Preview (extension) is set only if the request had peek=true. It is up to 1 KiB of the body, or empty if that
+	// is not text.
+	Preview *string `json:"Preview,omitempty"`
 	Snapshot
 }
 
