@@ -23,11 +23,12 @@ import (
 	"github.com/nats-io/nkeys"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Connection settings. With its defaults, the NATS library would take minutes to notice a dead connection,
-// and would stop reconnecting after 60 attempts.
+// Connection settings. With its defaults, the NATS library would stop reconnecting after 60 attempts.
+// Its pings notice a server that sends but does not read; watchServer notices a silent one.
 const (
 	reconnectWait       = 250 * time.Millisecond
 	reconnectJitter     = 100 * time.Millisecond
@@ -136,14 +137,25 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 	if o.TLS != nil {
 		options = append(options, nats.Secure(o.TLS), nats.TLSHandshakeFirst())
 	}
+	var dialer watchedDialer
 	if o.InProcess != nil {
 		options = append(options, nats.InProcessServer(o.InProcess))
+	} else {
+		options = append(options,
+			nats.SetCustomDialer(&dialer),
+			nats.SkipHostLookup(), // the library's lookup has no timeout
+			nats.FlusherTimeout(socket.SilenceTimeout),
+			nats.ReconnectOnFlusherError(),
+		)
 	}
 	conn, err := nats.Connect(strings.Join(o.URLs, ","), options...)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to the bus: %w", err)
 	}
 	b.conn = conn
+	if o.InProcess == nil {
+		go b.watchServer(&dialer)
+	}
 	if conn.IsConnected() { // wait for onConnect, or it might run OnReconnect hooks that are added after we return
 		select {
 		case <-firstConnect:

@@ -1,0 +1,80 @@
+package nc
+
+import (
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/socket"
+)
+
+// A ping's response is awaited for 2.5 s. The wait has steps, so that a pause of this process uses up only one.
+const (
+	pongChecks        = 5
+	pongCheckInterval = 500 * time.Millisecond
+)
+
+// watchedDialer makes the library's connections, and keeps the latest one for watchServer.
+type watchedDialer struct{ latest atomic.Pointer[watchedConn] }
+
+// Dial implements nats.CustomDialer.
+func (d *watchedDialer) Dial(network, address string) (net.Conn, error) {
+	conn, err := (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout}}).Dial(network, address)
+	if err != nil {
+		return nil, err
+	}
+	watched := &watchedConn{Conn: conn}
+	d.latest.Store(watched)
+	return watched, nil
+}
+
+// watchedConn records that a read has returned.
+type watchedConn struct {
+	net.Conn
+	hasRead atomic.Bool
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.hasRead.Store(true)
+	return n, err
+}
+
+// watchServer closes the connection at most 4.5 s after its last input, so that the library moves to another server.
+// Unlike socket.WatchPeer, it also leaves a server that hangs on a live host.
+//
+// The library's own pings cannot do this. They wait for a lock that a blocked write holds, and at this rate they would
+// cost an idle stack CPU time, because they are sent even while messages arrive.
+func (b *Bus) watchServer(dialer *watchedDialer) {
+	ticker := notify.NewTicker(socket.CheckInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-b.closed:
+			return
+		case <-ticker.C:
+		}
+		conn := dialer.latest.Load()
+		if b.Connected() && !conn.hasRead.Swap(false) && b.ignoresPing(conn) {
+			b.log.Warn("bus server is silent: reconnecting", "server", conn.RemoteAddr().String())
+			_ = conn.Close()
+		}
+	}
+}
+
+// ignoresPing pings the server, and reports whether no input follows in time.
+func (b *Bus) ignoresPing(conn *watchedConn) bool {
+	go func() { _ = b.conn.FlushTimeout(flushTimeout) }() // may wait for a blocked write
+	for range pongChecks {
+		select {
+		case <-b.closed:
+			return false
+		case <-time.After(pongCheckInterval):
+		}
+		if conn.hasRead.Load() {
+			return false
+		}
+	}
+	return true
+}
