@@ -131,6 +131,9 @@ func New(o Options) *Server {
 			return wire.LocalScaled{}, o.Restart(request)
 		}))
 	}
+	if names, ok := o.Backend.(Names); ok {
+		s.registerNameRoutes(mux, names)
+	}
 	if o.Joins != nil {
 		mux.HandleFunc("POST "+wire.LocalPathJoin, s.handleJoin)
 	}

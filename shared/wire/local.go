@@ -68,6 +68,11 @@ type LocalWorkload struct {
 
 	// Project is the Compose project, if any.
 	Project string `json:"project,omitempty"`
+	// Alias is a second name by which callers find the function.
+	Alias string `json:"alias,omitempty"`
+	// ClaimedName is a short name whose owner has no container. The workload is renamed to it if a scaler finds that
+	// nothing is stored under it; see LocalPathSettleClaim.
+	ClaimedName string `json:"claimedName,omitempty"`
 	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
 	IgnoredHosts []string `json:"ignoredHosts,omitempty"`
 
