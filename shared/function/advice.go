@@ -41,6 +41,18 @@ func DependentServiceWarning(service string) string {
 		"nor keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
 }
 
+// HostNetworkWarning is the warning text for a container with network_mode: host.
+const HostNetworkWarning = "it uses the host's network (network_mode: host), where clients connect to it directly, " +
+	"so SlimFaas neither calls it nor puts it to sleep; if it does not need the host's network, remove network_mode:"
+
+// BorrowedNetworkWarning is the warning text for a container that uses another one's network and names no port.
+const BorrowedNetworkWarning = "it uses another container's network (network_mode:), so it can be called only if " +
+	"the label " + AnnotationPort + " names its port"
+
+// RestartAlwaysWarning is the warning text for a member of an exclusive group that has restart: always.
+const RestartAlwaysWarning = "with restart: always, Docker starts it after every reboot, together with the other " +
+	"members of its exclusive group; use restart: unless-stopped"
+
 // IsSlimFaasImage reports whether an image is that of SlimFaas itself. Containers of such an image may depend
 // on functions without causing a DependentServiceWarning.
 func IsSlimFaasImage(image string) bool {

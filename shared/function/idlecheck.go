@@ -23,6 +23,8 @@ type IdleCheck struct {
 	CPUBelow float64
 	// MaxDelay is how long a check that keeps failing counts as busy.
 	MaxDelay time.Duration
+	// HasUnknownField means that a condition may be misspelt and thus missing, so no replica counts as idle.
+	HasUnknownField bool
 }
 
 const (
@@ -62,6 +64,12 @@ func (a annotationSet) readIdleCheck() *IdleCheck {
 		MaxDelay: readSeconds("maxDelay", defaultIdleCheckMaxDelaySeconds, atLeast(1, "seconds")),
 	}
 	s.warnUnknownFields()
+	for name := range s.fields {
+		check.HasUnknownField = check.HasUnknownField || !s.knownFields[name]
+	}
+	if check.HasUnknownField {
+		a.diag.addWarning("%s has an unknown field, so the function stays awake until that is corrected", AnnotationIdleCheck)
+	}
 	usesHTTP := check.Port > 0 || len(check.Headers) > 0 || check.Contains != "" || check.NotContains != ""
 	switch {
 	case check.Path != "" && !isRequestPath(check.Path):

@@ -19,6 +19,9 @@ func TestIdleCheckIsParsed(t *testing.T) {
 		``:                     nil,
 		`{"path": "/idle"}`:    {Path: "/idle", Timeout: 5 * time.Second, MaxDelay: time.Hour},
 		`{"cpuBelow": "2.5%"}`: {CPUBelow: 2.5, Timeout: 5 * time.Second, MaxDelay: time.Hour},
+		`{"path": "/", "Contains": "a"}`: {
+			Path: "/", Timeout: 5 * time.Second, MaxDelay: time.Hour, HasUnknownField: true,
+		},
 		`{"path": "/s?a=1", "port": 81, "headers": {"X-Key": "k"}, "contains": "a", "notContains": "b",
 		  "timeoutSeconds": 2, "cpuBelow": "150%", "maxDelay": "10m"}`: {
 			Path: "/s?a=1", Port: 81, Headers: map[string]string{"X-Key": "k"}, Contains: "a", NotContains: "b",

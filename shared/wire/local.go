@@ -59,6 +59,14 @@ type LocalWorkload struct {
 	// Finished is set if the workload exited by itself and must not be restarted. It counts as ready for the
 	// workloads that depend on it.
 	Finished bool `json:"finished,omitempty"`
+	// Unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
+	Unreachable string `json:"unreachable,omitempty"`
+	// NoScaleDown says why the agent refuses to lower the replica count.
+	NoScaleDown string `json:"noScaleDown,omitempty"`
+	// Busy describes work that keeps the function awake and that only the agent can see.
+	Busy string `json:"busy,omitempty"`
+	// AmbiguousNames are the DNS names that its Compose project shares with another one.
+	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.
 	Restarting bool `json:"restarting,omitempty"`
 	// Problems lists why the workload cannot run as a function, and Warnings lists less serious issues. Each
@@ -83,6 +91,14 @@ type LocalWorkload struct {
 	Replicas []LocalReplica `json:"replicas"`
 }
 
+// LocalAmbiguousName is the agent's form of AmbiguousName.
+type LocalAmbiguousName struct {
+	Name     string   `json:"name"`
+	Network  string   `json:"network"`
+	Projects []string `json:"projects"`
+	Client   string   `json:"client,omitempty"`
+}
+
 // States of a LocalReplica.
 const (
 	LocalStarting = "starting" // process exists, not ready yet
@@ -100,6 +116,9 @@ type LocalReplica struct {
 	PID      int    `json:"pid,omitempty"`
 	Host     string `json:"host,omitempty"`
 	Port     int    `json:"port"` // 0 until it is known
+	// SharedHost replaces Host if the address does not identify the replica as a caller. Older scalers ignore it,
+	// whereas they would treat every caller from Host as internal.
+	SharedHost string `json:"sharedHost,omitempty"`
 	// PortReason explains to users why calls go to Port. It is empty if Port is the one assigned to the
 	// process.
 	PortReason string `json:"portReason,omitempty"`
