@@ -1811,17 +1811,20 @@ func (x *ListJobsResponse) GetUnavailable() string {
 
 // JobStatus is a job with a summary of its runs.
 type JobStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           *JobConfiguration      `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Queued        uint64                 `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
-	Begun         []*JobRun              `protobuf:"bytes,3,rep,name=begun,proto3" json:"begun,omitempty"` // without request and output
-	Accepted      uint64                 `protobuf:"varint,4,opt,name=accepted,proto3" json:"accepted,omitempty"`
-	Succeeded     uint64                 `protobuf:"varint,5,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
-	Failed        uint64                 `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`
-	Cancelled     uint64                 `protobuf:"varint,7,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
-	Schedules     []*JobSchedule         `protobuf:"bytes,8,rep,name=schedules,proto3" json:"schedules,omitempty"` // the first 100: configured ones, then those created by callers
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Job       *JobConfiguration      `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Queued    uint64                 `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
+	Begun     []*JobRun              `protobuf:"bytes,3,rep,name=begun,proto3" json:"begun,omitempty"` // without request and output
+	Accepted  uint64                 `protobuf:"varint,4,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	Succeeded uint64                 `protobuf:"varint,5,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	Failed    uint64                 `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`
+	Cancelled uint64                 `protobuf:"varint,7,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Schedules []*JobSchedule         `protobuf:"bytes,8,rep,name=schedules,proto3" json:"schedules,omitempty"`            // the first 100: configured ones, then those created by callers
+	LastRun   *JobRun                `protobuf:"bytes,9,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // the newest finished run, without request and output
+	// consecutive_failures counts the stored runs that have failed since the last one that succeeded.
+	ConsecutiveFailures uint32 `protobuf:"varint,10,opt,name=consecutive_failures,json=consecutiveFailures,proto3" json:"consecutive_failures,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -1908,6 +1911,20 @@ func (x *JobStatus) GetSchedules() []*JobSchedule {
 		return x.Schedules
 	}
 	return nil
+}
+
+func (x *JobStatus) GetLastRun() *JobRun {
+	if x != nil {
+		return x.LastRun
+	}
+	return nil
+}
+
+func (x *JobStatus) GetConsecutiveFailures() uint32 {
+	if x != nil {
+		return x.ConsecutiveFailures
+	}
+	return 0
 }
 
 type ListJobSchedulesRequest struct {
@@ -2481,7 +2498,7 @@ const file_jobs_proto_rawDesc = "" +
 	"\bneighbor\x18\x02 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\"`\n" +
 	"\x10ListJobsResponse\x12*\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x16.slimfaas.v1.JobStatusR\x04jobs\x12 \n" +
-	"\vunavailable\x18\x02 \x01(\tR\vunavailable\"\xa7\x02\n" +
+	"\vunavailable\x18\x02 \x01(\tR\vunavailable\"\x8a\x03\n" +
 	"\tJobStatus\x12/\n" +
 	"\x03job\x18\x01 \x01(\v2\x1d.slimfaas.v1.JobConfigurationR\x03job\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12)\n" +
@@ -2490,7 +2507,10 @@ const file_jobs_proto_rawDesc = "" +
 	"\tsucceeded\x18\x05 \x01(\x04R\tsucceeded\x12\x16\n" +
 	"\x06failed\x18\x06 \x01(\x04R\x06failed\x12\x1c\n" +
 	"\tcancelled\x18\a \x01(\x04R\tcancelled\x126\n" +
-	"\tschedules\x18\b \x03(\v2\x18.slimfaas.v1.JobScheduleR\tschedules\"\x9b\x01\n" +
+	"\tschedules\x18\b \x03(\v2\x18.slimfaas.v1.JobScheduleR\tschedules\x12.\n" +
+	"\blast_run\x18\t \x01(\v2\x13.slimfaas.v1.JobRunR\alastRun\x121\n" +
+	"\x14consecutive_failures\x18\n" +
+	" \x01(\rR\x13consecutiveFailures\"\x9b\x01\n" +
 	"\x17ListJobSchedulesRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x128\n" +
 	"\vcaller_kind\x18\x02 \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
@@ -2631,31 +2651,32 @@ var file_jobs_proto_depIdxs = []int32{
 	11, // 37: slimfaas.v1.JobStatus.job:type_name -> slimfaas.v1.JobConfiguration
 	2,  // 38: slimfaas.v1.JobStatus.begun:type_name -> slimfaas.v1.JobRun
 	4,  // 39: slimfaas.v1.JobStatus.schedules:type_name -> slimfaas.v1.JobSchedule
-	31, // 40: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 41: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	4,  // 42: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	31, // 43: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 44: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 45: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
-	2,  // 46: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
-	4,  // 47: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	17, // 48: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
-	19, // 49: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
-	26, // 50: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
-	21, // 51: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
-	24, // 52: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
-	28, // 53: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
-	18, // 54: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
-	20, // 55: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
-	27, // 56: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
-	22, // 57: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
-	25, // 58: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
-	29, // 59: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
-	54, // [54:60] is the sub-list for method output_type
-	48, // [48:54] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	2,  // 40: slimfaas.v1.JobStatus.last_run:type_name -> slimfaas.v1.JobRun
+	31, // 41: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 42: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	4,  // 43: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	31, // 44: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 45: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 46: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
+	2,  // 47: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
+	4,  // 48: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	17, // 49: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
+	19, // 50: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
+	26, // 51: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
+	21, // 52: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
+	24, // 53: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
+	28, // 54: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
+	18, // 55: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
+	20, // 56: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
+	27, // 57: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
+	22, // 58: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
+	25, // 59: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
+	29, // 60: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
+	55, // [55:61] is the sub-list for method output_type
+	49, // [49:55] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_jobs_proto_init() }

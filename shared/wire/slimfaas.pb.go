@@ -4621,7 +4621,9 @@ type FactsRequest struct {
 	// overrides_only leaves out sessions, locks and history. An older node sends everything.
 	OverridesOnly bool `protobuf:"varint,1,opt,name=overrides_only,json=overridesOnly,proto3" json:"overrides_only,omitempty"`
 	// allow_stale lets any node respond from its own state, without a quorum. An older node ignores it.
-	AllowStale    bool `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	AllowStale bool `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	// usage_of asks what is stored under these function names.
+	UsageOf       []string `protobuf:"bytes,3,rep,name=usage_of,json=usageOf,proto3" json:"usage_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4670,6 +4672,66 @@ func (x *FactsRequest) GetAllowStale() bool {
 	return false
 }
 
+func (x *FactsRequest) GetUsageOf() []string {
+	if x != nil {
+		return x.UsageOf
+	}
+	return nil
+}
+
+// NameUsage says what the queue stores under a function's name.
+type NameUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HasCalls      bool                   `protobuf:"varint,1,opt,name=has_calls,json=hasCalls,proto3" json:"has_calls,omitempty"` // unfinished calls or dead letters
+	InUse         bool                   `protobuf:"varint,2,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`          // those, or results, idempotency keys or unprocessed stream messages
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameUsage) Reset() {
+	*x = NameUsage{}
+	mi := &file_slimfaas_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameUsage) ProtoMessage() {}
+
+func (x *NameUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameUsage.ProtoReflect.Descriptor instead.
+func (*NameUsage) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *NameUsage) GetHasCalls() bool {
+	if x != nil {
+		return x.HasCalls
+	}
+	return false
+}
+
+func (x *NameUsage) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
+}
+
 type FactsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AppliedIndex  uint64                 `protobuf:"varint,1,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
@@ -4678,13 +4740,14 @@ type FactsResponse struct {
 	Locks         []*Lock                `protobuf:"bytes,4,rep,name=locks,proto3" json:"locks,omitempty"`
 	History       []*LastActivity        `protobuf:"bytes,5,rep,name=history,proto3" json:"history,omitempty"`
 	Overrides     []*Override            `protobuf:"bytes,6,rep,name=overrides,proto3" json:"overrides,omitempty"`
+	Usage         map[string]*NameUsage  `protobuf:"bytes,7,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for each name in usage_of; an older node omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FactsResponse) Reset() {
 	*x = FactsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4759,7 @@ func (x *FactsResponse) String() string {
 func (*FactsResponse) ProtoMessage() {}
 
 func (x *FactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4772,7 @@ func (x *FactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsResponse.ProtoReflect.Descriptor instead.
 func (*FactsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{56}
+	return file_slimfaas_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FactsResponse) GetAppliedIndex() uint64 {
@@ -4754,6 +4817,13 @@ func (x *FactsResponse) GetOverrides() []*Override {
 	return nil
 }
 
+func (x *FactsResponse) GetUsage() map[string]*NameUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
 // Session is the queue's record of a session. vanished is set if it expired without being closed, and its name has not
 // opened a new one.
 type Session struct {
@@ -4771,7 +4841,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4853,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4866,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{57}
+	return file_slimfaas_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Session) GetId() uint64 {
@@ -4860,7 +4930,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +4942,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +4955,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{58}
+	return file_slimfaas_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Lock) GetName() string {
@@ -4926,7 +4996,7 @@ type LastActivity struct {
 
 func (x *LastActivity) Reset() {
 	*x = LastActivity{}
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4938,7 +5008,7 @@ func (x *LastActivity) String() string {
 func (*LastActivity) ProtoMessage() {}
 
 func (x *LastActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4951,7 +5021,7 @@ func (x *LastActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastActivity.ProtoReflect.Descriptor instead.
 func (*LastActivity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{59}
+	return file_slimfaas_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LastActivity) GetFunction() string {
@@ -4979,7 +5049,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5061,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5074,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{60}
+	return file_slimfaas_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Override) GetFunction() string {
@@ -5037,7 +5107,7 @@ type DemandRequest struct {
 
 func (x *DemandRequest) Reset() {
 	*x = DemandRequest{}
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5049,7 +5119,7 @@ func (x *DemandRequest) String() string {
 func (*DemandRequest) ProtoMessage() {}
 
 func (x *DemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5062,7 +5132,7 @@ func (x *DemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandRequest.ProtoReflect.Descriptor instead.
 func (*DemandRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DemandRequest) GetWithTrouble() bool {
@@ -5081,7 +5151,7 @@ type ClusterRequest struct {
 
 func (x *ClusterRequest) Reset() {
 	*x = ClusterRequest{}
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5163,7 @@ func (x *ClusterRequest) String() string {
 func (*ClusterRequest) ProtoMessage() {}
 
 func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5176,7 @@ func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{62}
+	return file_slimfaas_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ClusterRequest) GetWithStatus() bool {
@@ -5133,7 +5203,7 @@ type ClusterResponse struct {
 
 func (x *ClusterResponse) Reset() {
 	*x = ClusterResponse{}
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5215,7 @@ func (x *ClusterResponse) String() string {
 func (*ClusterResponse) ProtoMessage() {}
 
 func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5228,7 @@ func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterResponse.ProtoReflect.Descriptor instead.
 func (*ClusterResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{63}
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterResponse) GetNode() string {
@@ -5235,6 +5305,7 @@ type ProcessStatus struct {
 	Access             *AccessSettings        `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`                                                   // edges only
 	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`             // only the leading scaler, once it has listed the workloads
 	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"` // scalers only
+	VanishedFunctions  []string               `protobuf:"bytes,72,rep,name=vanished_functions,json=vanishedFunctions,proto3" json:"vanished_functions,omitempty"`   // only the leading scaler: a note on each, for users
 	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                              // the scaler runs on Kubernetes
 	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                  // edges only: who last woke each function in a wake loop
 	unknownFields      protoimpl.UnknownFields
@@ -5243,7 +5314,7 @@ type ProcessStatus struct {
 
 func (x *ProcessStatus) Reset() {
 	*x = ProcessStatus{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5255,7 +5326,7 @@ func (x *ProcessStatus) String() string {
 func (*ProcessStatus) ProtoMessage() {}
 
 func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5268,7 +5339,7 @@ func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
 func (*ProcessStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ProcessStatus) GetName() string {
@@ -5327,6 +5398,13 @@ func (x *ProcessStatus) GetMissingPermissions() []*MissingPermission {
 	return nil
 }
 
+func (x *ProcessStatus) GetVanishedFunctions() []string {
+	if x != nil {
+		return x.VanishedFunctions
+	}
+	return nil
+}
+
 func (x *ProcessStatus) GetUsesRbac() bool {
 	if x != nil {
 		return x.UsesRbac
@@ -5352,7 +5430,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5442,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5455,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CertificateStatus) GetUse() string {
@@ -5412,7 +5490,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5502,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5515,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DiskStatus) GetUsedPercent() float64 {
@@ -5479,7 +5557,7 @@ type AccessSettings struct {
 
 func (x *AccessSettings) Reset() {
 	*x = AccessSettings{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5569,7 @@ func (x *AccessSettings) String() string {
 func (*AccessSettings) ProtoMessage() {}
 
 func (x *AccessSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5582,7 @@ func (x *AccessSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
 func (*AccessSettings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AccessSettings) GetLoopbackOnly() bool {
@@ -5576,7 +5654,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5588,7 +5666,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5601,7 +5679,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ProxyName) GetName() string {
@@ -5632,6 +5710,76 @@ func (x *ProxyName) GetError() string {
 	return ""
 }
 
+// AmbiguousName is a DNS name that resolves to containers of several Compose projects on one Docker network.
+type AmbiguousName struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Network  string                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"`
+	Projects []string               `protobuf:"bytes,3,rep,name=projects,proto3" json:"projects,omitempty"`
+	// client is another container of these projects on that network, which may look the name up. Empty: there is none.
+	Client        string `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AmbiguousName) Reset() {
+	*x = AmbiguousName{}
+	mi := &file_slimfaas_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AmbiguousName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AmbiguousName) ProtoMessage() {}
+
+func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
+func (*AmbiguousName) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *AmbiguousName) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AmbiguousName) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *AmbiguousName) GetProjects() []string {
+	if x != nil {
+		return x.Projects
+	}
+	return nil
+}
+
+func (x *AmbiguousName) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
 // ConfigWarnings lists the parts of functions' and jobs' annotations that are ignored, such as misspelt keys.
 type ConfigWarnings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5643,7 +5791,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5803,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5816,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5696,7 +5844,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5856,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5869,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -5758,7 +5906,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5770,7 +5918,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5783,7 +5931,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -5830,7 +5978,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5842,7 +5990,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5855,7 +6003,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Member) GetName() string {
@@ -5915,7 +6063,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5927,7 +6075,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5940,7 +6088,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 type NodeResponse struct {
@@ -5959,7 +6107,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5971,7 +6119,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5984,7 +6132,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6053,7 +6201,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6065,7 +6213,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6078,7 +6226,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6105,7 +6253,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6265,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6278,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6158,7 +6306,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6170,7 +6318,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6183,7 +6331,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6217,7 +6365,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6377,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6390,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6268,7 +6416,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6280,7 +6428,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6293,7 +6441,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6311,7 +6459,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6323,7 +6471,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6336,7 +6484,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 type BackupRequest struct {
@@ -6347,7 +6495,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6359,7 +6507,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6372,7 +6520,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 type BackupResponse struct {
@@ -6389,7 +6537,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6401,7 +6549,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6414,7 +6562,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6488,7 +6636,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6500,7 +6648,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6513,7 +6661,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6574,7 +6722,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6586,7 +6734,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6599,7 +6747,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6620,7 +6768,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6632,7 +6780,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6645,7 +6793,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -6680,6 +6828,10 @@ type FunctionRecord struct {
 	// obstacles explains to users why no replica accepts calls, with a suggested fix each. It covers what prevents a
 	// replica from being created, and what edges report about replicas that the orchestrator considers ready.
 	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
+	Unreachable string `protobuf:"bytes,120,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// ambiguous_names are the DNS names that the function's Compose project shares with another one.
+	AmbiguousNames []*AmbiguousName `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"`
 	// awaited lists the dependencies that are not ready. Calls wait for them regardless of the function's own replicas,
 	// but events do not.
 	Awaited []string `protobuf:"bytes,13,rep,name=awaited,proto3" json:"awaited,omitempty"`
@@ -6710,6 +6862,8 @@ type FunctionRecord struct {
 	Project string `protobuf:"bytes,100,opt,name=project,proto3" json:"project,omitempty"`
 	// ignored_hosts are the host names of workloads that are ignored because this function has their name.
 	IgnoredHosts []string `protobuf:"bytes,101,rep,name=ignored_hosts,json=ignoredHosts,proto3" json:"ignored_hosts,omitempty"`
+	// alias is a second name by which callers find the function, unless another function has that name.
+	Alias string `protobuf:"bytes,172,opt,name=alias,proto3" json:"alias,omitempty"`
 	// group_holder names the member of an exclusive group that keeps this function, or a dependency, from running.
 	GroupHolder string `protobuf:"bytes,60,opt,name=group_holder,json=groupHolder,proto3" json:"group_holder,omitempty"`
 	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set by a scaler of an
@@ -6732,7 +6886,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6898,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6911,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -6840,6 +6994,20 @@ func (x *FunctionRecord) GetTrustsOtherNamespaces() bool {
 func (x *FunctionRecord) GetObstacles() []string {
 	if x != nil {
 		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *FunctionRecord) GetUnreachable() string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetAmbiguousNames() []*AmbiguousName {
+	if x != nil {
+		return x.AmbiguousNames
 	}
 	return nil
 }
@@ -6935,6 +7103,13 @@ func (x *FunctionRecord) GetIgnoredHosts() []string {
 	return nil
 }
 
+func (x *FunctionRecord) GetAlias() string {
+	if x != nil {
+		return x.Alias
+	}
+	return ""
+}
+
 func (x *FunctionRecord) GetGroupHolder() string {
 	if x != nil {
 		return x.GroupHolder
@@ -6990,7 +7165,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7177,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7190,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7065,7 +7240,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7077,7 +7252,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7090,7 +7265,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7180,7 +7355,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7192,7 +7367,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7205,7 +7380,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Replica) GetName() string {
@@ -7338,7 +7513,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7350,7 +7525,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7363,7 +7538,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7392,7 +7567,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7404,7 +7579,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7417,7 +7592,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7445,7 +7620,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +7632,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +7645,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7500,7 +7675,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7687,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7700,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7582,7 +7757,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7769,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7782,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7675,7 +7850,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7687,7 +7862,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7700,7 +7875,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7721,7 +7896,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7733,7 +7908,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7746,7 +7921,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7781,7 +7956,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7793,7 +7968,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7806,7 +7981,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -7836,7 +8011,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7848,7 +8023,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7861,7 +8036,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -7898,7 +8073,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7910,7 +8085,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7923,7 +8098,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -7969,7 +8144,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8156,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8169,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8073,7 +8248,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8260,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8273,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8133,7 +8308,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8145,7 +8320,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8158,7 +8333,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8229,7 +8404,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8241,7 +8416,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8254,7 +8429,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8433,7 +8608,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8445,7 +8620,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8458,7 +8633,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8513,7 +8688,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8525,7 +8700,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8538,7 +8713,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8565,7 +8740,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8577,7 +8752,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8590,7 +8765,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8613,13 +8788,14 @@ type Attempt struct {
 	TookMs        uint64                 `protobuf:"varint,8,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
 	Status        uint32                 `protobuf:"varint,9,opt,name=status,proto3" json:"status,omitempty"` // 0 if there was no response
 	Error         string                 `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
+	Postponed     bool                   `protobuf:"varint,11,opt,name=postponed,proto3" json:"postponed,omitempty"` // the function responded that it is busy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8631,7 +8807,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8644,7 +8820,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -8717,6 +8893,13 @@ func (x *Attempt) GetError() string {
 	return ""
 }
 
+func (x *Attempt) GetPostponed() bool {
+	if x != nil {
+		return x.Postponed
+	}
+	return false
+}
+
 // AttemptsAsk asks edges for their recent attempts of one call, or of the calls and events of one function.
 type AttemptsAsk struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -8732,7 +8915,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8744,7 +8927,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8757,7 +8940,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -8799,7 +8982,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8811,7 +8994,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8824,7 +9007,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -8861,7 +9044,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +9056,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +9069,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Client) GetFunction() string {
@@ -8927,7 +9110,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8939,7 +9122,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8952,7 +9135,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -8986,7 +9169,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8998,7 +9181,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9011,7 +9194,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9073,13 +9256,14 @@ type DemandReport struct {
 	FullDataStore  *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`  // absent: the store has capacity, or the node is older
 	Unwatched      []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                 // functions whose calls wait because their namespace is not watched or not known
 	StreamProblems []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"` // at most 1,000; only with with_trouble
+	UnreadStreams  []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`    // at most 10; only with with_trouble
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9091,7 +9275,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9104,7 +9288,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9191,6 +9375,66 @@ func (x *DemandReport) GetStreamProblems() []*StreamProblem {
 	return nil
 }
 
+func (x *DemandReport) GetUnreadStreams() []*UnreadStream {
+	if x != nil {
+		return x.UnreadStreams
+	}
+	return nil
+}
+
+// UnreadStream is a stream that receives messages, but has neither a subscriber nor a reader.
+type UnreadStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Similar       string                 `protobuf:"bytes,2,opt,name=similar,proto3" json:"similar,omitempty"` // a stream with a similar name that has one, if any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnreadStream) Reset() {
+	*x = UnreadStream{}
+	mi := &file_slimfaas_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnreadStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnreadStream) ProtoMessage() {}
+
+func (x *UnreadStream) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
+func (*UnreadStream) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *UnreadStream) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *UnreadStream) GetSimilar() string {
+	if x != nil {
+		return x.Similar
+	}
+	return ""
+}
+
 // StreamProblem is a function that misses messages of a stream.
 type StreamProblem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9205,7 +9449,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9217,7 +9461,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9230,7 +9474,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -9282,7 +9526,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9294,7 +9538,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9307,7 +9551,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9372,7 +9616,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9384,7 +9628,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9397,7 +9641,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9518,7 +9762,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9530,7 +9774,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9543,7 +9787,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -9584,7 +9828,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9596,7 +9840,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9609,7 +9853,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9630,7 +9874,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9642,7 +9886,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9655,7 +9899,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9666,13 +9910,15 @@ func (x *TableAsk) GetScaler() string {
 }
 
 type ExplainRequest struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Function   string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Query      *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                               // evaluates a query instead of explaining the function
-	Metrics    bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // lists the stored metrics
-	Restart    bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                          // replaces the function's replicas first
-	CheckPause bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // checks whether the function can be paused; if not, problem has the reason
-	WithStatus bool                   `protobuf:"varint,11,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // asks every scaler, leading or not, for its status instead
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Function string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Query    *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`      // evaluates a query instead of explaining the function
+	Metrics  bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"` // lists the stored metrics
+	Restart  bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"` // replaces the function's replicas first
+	// release_to, if present, takes the short name in function from its Compose project, and may name the next owner.
+	ReleaseTo  *string `protobuf:"bytes,72,opt,name=release_to,json=releaseTo,proto3,oneof" json:"release_to,omitempty"`
+	CheckPause bool    `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // checks whether the function can be paused; if not, problem has the reason
+	WithStatus bool    `protobuf:"varint,11,opt,name=with_status,json=withStatus,proto3" json:"with_status,omitempty"` // asks every scaler, leading or not, for its status instead
 	// With restart or check_pause, how long open work may delay the stop, instead of the scaler's settings. 0 is no time.
 	DrainTimeoutMs *uint64 `protobuf:"varint,12,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3,oneof" json:"drain_timeout_ms,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -9681,7 +9927,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9693,7 +9939,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9706,7 +9952,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -9735,6 +9981,13 @@ func (x *ExplainRequest) GetRestart() bool {
 		return x.Restart
 	}
 	return false
+}
+
+func (x *ExplainRequest) GetReleaseTo() string {
+	if x != nil && x.ReleaseTo != nil {
+		return *x.ReleaseTo
+	}
+	return ""
 }
 
 func (x *ExplainRequest) GetCheckPause() bool {
@@ -9771,7 +10024,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9783,7 +10036,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9796,7 +10049,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -9828,7 +10081,7 @@ type ExplainResponse struct {
 	Json          []byte                 `protobuf:"bytes,2,opt,name=json,proto3" json:"json,omitempty"`
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // why a query has no value, or a function cannot be restarted
 	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun; an older scaler cannot restart, and only explains
-	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // the scaler that handled check_pause; an older scaler omits it
+	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // the scaler that handled check_pause or release_to; an older scaler omits it
 	Status        *ProcessStatus         `protobuf:"bytes,11,opt,name=status,proto3" json:"status,omitempty"`       // only with with_status; an older scaler omits it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9836,7 +10089,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9848,7 +10101,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9861,7 +10114,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -9919,7 +10172,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9931,7 +10184,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9944,7 +10197,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -9985,7 +10238,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9997,7 +10250,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10010,7 +10263,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -10070,7 +10323,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10082,7 +10335,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10095,7 +10348,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -10154,7 +10407,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10166,7 +10419,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10179,7 +10432,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10217,7 +10470,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10229,7 +10482,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10242,7 +10495,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10589,18 +10842,27 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\x11 \x01(\fR\n" +
 	"attributes\x12#\n" +
-	"\rlast_response\x18\x1e \x01(\tR\flastResponse\"V\n" +
+	"\rlast_response\x18\x1e \x01(\tR\flastResponse\"q\n" +
 	"\fFactsRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
-	"allowStale\"\x99\x02\n" +
+	"allowStale\x12\x19\n" +
+	"\busage_of\x18\x03 \x03(\tR\ausageOf\"?\n" +
+	"\tNameUsage\x12\x1b\n" +
+	"\thas_calls\x18\x01 \x01(\bR\bhasCalls\x12\x15\n" +
+	"\x06in_use\x18\x02 \x01(\bR\x05inUse\"\xa8\x03\n" +
 	"\rFactsResponse\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x02 \x01(\x03R\tnowUnixMs\x120\n" +
 	"\bsessions\x18\x03 \x03(\v2\x14.slimfaas.v1.SessionR\bsessions\x12'\n" +
 	"\x05locks\x18\x04 \x03(\v2\x11.slimfaas.v1.LockR\x05locks\x123\n" +
 	"\ahistory\x18\x05 \x03(\v2\x19.slimfaas.v1.LastActivityR\ahistory\x123\n" +
-	"\toverrides\x18\x06 \x03(\v2\x15.slimfaas.v1.OverrideR\toverrides\"\xd7\x01\n" +
+	"\toverrides\x18\x06 \x03(\v2\x15.slimfaas.v1.OverrideR\toverrides\x12;\n" +
+	"\x05usage\x18\a \x03(\v2%.slimfaas.v1.FactsResponse.UsageEntryR\x05usage\x1aP\n" +
+	"\n" +
+	"UsageEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.slimfaas.v1.NameUsageR\x05value:\x028\x01\"\xd7\x01\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -10637,7 +10899,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xe4\x03\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\x93\x04\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -10646,7 +10908,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04disk\x18\x05 \x01(\v2\x17.slimfaas.v1.DiskStatusR\x04disk\x123\n" +
 	"\x06access\x18\x06 \x01(\v2\x1b.slimfaas.v1.AccessSettingsR\x06access\x12D\n" +
 	"\x0fconfig_warnings\x18\a \x01(\v2\x1b.slimfaas.v1.ConfigWarningsR\x0econfigWarnings\x12O\n" +
-	"\x13missing_permissions\x18\b \x03(\v2\x1e.slimfaas.v1.MissingPermissionR\x12missingPermissions\x12\x1b\n" +
+	"\x13missing_permissions\x18\b \x03(\v2\x1e.slimfaas.v1.MissingPermissionR\x12missingPermissions\x12-\n" +
+	"\x12vanished_functions\x18H \x03(\tR\x11vanishedFunctions\x12\x1b\n" +
 	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
 	"\x06wakers\x18\n" +
 	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\"}\n" +
@@ -10675,7 +10938,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +
 	"\x11replica_addresses\x18\x03 \x03(\tR\x10replicaAddresses\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"b\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"q\n" +
+	"\rAmbiguousName\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x1a\n" +
+	"\bprojects\x18\x03 \x03(\tR\bprojects\x12\x16\n" +
+	"\x06client\x18\x04 \x01(\tR\x06client\"b\n" +
 	"\x0eConfigWarnings\x126\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
 	"\aomitted\x18\x02 \x01(\rR\aomitted\"Q\n" +
@@ -10743,7 +11011,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd3\b\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd1\t\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -10757,7 +11025,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x126\n" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
-	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
+	"\tobstacles\x18\f \x03(\tR\tobstacles\x12 \n" +
+	"\vunreachable\x18x \x01(\tR\vunreachable\x12C\n" +
+	"\x0fambiguous_names\x18y \x03(\v2\x1a.slimfaas.v1.AmbiguousNameR\x0eambiguousNames\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
 	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12\"\n" +
@@ -10771,7 +11041,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
 	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12\x18\n" +
 	"\aproject\x18d \x01(\tR\aproject\x12#\n" +
-	"\rignored_hosts\x18e \x03(\tR\fignoredHosts\x12!\n" +
+	"\rignored_hosts\x18e \x03(\tR\fignoredHosts\x12\x15\n" +
+	"\x05alias\x18\xac\x01 \x01(\tR\x05alias\x12!\n" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
 	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
 	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +
@@ -10921,7 +11192,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x12\n" +
 	"\x04open\x18\x02 \x01(\rR\x04open\"\x1d\n" +
 	"\aLoadAsk\x12\x12\n" +
-	"\x04edge\x18\x01 \x01(\tR\x04edge\"\x80\x02\n" +
+	"\x04edge\x18\x01 \x01(\tR\x04edge\"\x9e\x02\n" +
 	"\aAttempt\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +
 	"\x04call\x18\x02 \x01(\fR\x04call\x12\x14\n" +
@@ -10933,7 +11204,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\atook_ms\x18\b \x01(\x04R\x06tookMs\x12\x16\n" +
 	"\x06status\x18\t \x01(\rR\x06status\x12\x14\n" +
 	"\x05error\x18\n" +
-	" \x01(\tR\x05error\"r\n" +
+	" \x01(\tR\x05error\x12\x1c\n" +
+	"\tpostponed\x18\v \x01(\bR\tpostponed\"r\n" +
 	"\vAttemptsAsk\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x12\n" +
 	"\x04call\x18\x02 \x01(\fR\x04call\x12\x1a\n" +
@@ -10959,7 +11231,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vconnections\x18\x04 \x01(\rR\vconnections\x12#\n" +
 	"\rclosed_silent\x18\x05 \x01(\rR\fclosedSilent\x12\x1a\n" +
 	"\badmitted\x18\n" +
-	" \x01(\rR\badmitted\"\xe3\x03\n" +
+	" \x01(\rR\badmitted\"\xa5\x04\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -10973,7 +11245,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0ffull_data_store\x18\n" +
 	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\x12\x1c\n" +
 	"\tunwatched\x18\v \x03(\tR\tunwatched\x12C\n" +
-	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\"\x99\x01\n" +
+	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\x12@\n" +
+	"\x0eunread_streams\x18K \x03(\v2\x19.slimfaas.v1.UnreadStreamR\runreadStreams\"@\n" +
+	"\fUnreadStream\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x18\n" +
+	"\asimilar\x18\x02 \x01(\tR\asimilar\"\x99\x01\n" +
 	"\rStreamProblem\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -11016,18 +11292,21 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
-	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\x97\x02\n" +
+	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xca\x02\n" +
 	"\x0eExplainRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.slimfaas.v1.MetricsQueryR\x05query\x12\x18\n" +
 	"\ametrics\x18\x03 \x01(\bR\ametrics\x12\x18\n" +
-	"\arestart\x18\x04 \x01(\bR\arestart\x12\x1f\n" +
+	"\arestart\x18\x04 \x01(\bR\arestart\x12\"\n" +
+	"\n" +
+	"release_to\x18H \x01(\tH\x00R\treleaseTo\x88\x01\x01\x12\x1f\n" +
 	"\vcheck_pause\x18\n" +
 	" \x01(\bR\n" +
 	"checkPause\x12\x1f\n" +
 	"\vwith_status\x18\v \x01(\bR\n" +
 	"withStatus\x12-\n" +
-	"\x10drain_timeout_ms\x18\f \x01(\x04H\x00R\x0edrainTimeoutMs\x88\x01\x01B\x13\n" +
+	"\x10drain_timeout_ms\x18\f \x01(\x04H\x01R\x0edrainTimeoutMs\x88\x01\x01B\r\n" +
+	"\v_release_toB\x13\n" +
 	"\x11_drain_timeout_ms\"}\n" +
 	"\fMetricsQuery\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x16\n" +
@@ -11184,7 +11463,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 133)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11253,85 +11532,89 @@ var file_slimfaas_proto_goTypes = []any{
 	(*PurgeResponse)(nil),        // 64: slimfaas.v1.PurgeResponse
 	(*Call)(nil),                 // 65: slimfaas.v1.Call
 	(*FactsRequest)(nil),         // 66: slimfaas.v1.FactsRequest
-	(*FactsResponse)(nil),        // 67: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 68: slimfaas.v1.Session
-	(*Lock)(nil),                 // 69: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 70: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 71: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 72: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 73: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 74: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 75: slimfaas.v1.ProcessStatus
-	(*CertificateStatus)(nil),    // 76: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 77: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 78: slimfaas.v1.AccessSettings
-	(*ProxyName)(nil),            // 79: slimfaas.v1.ProxyName
-	(*ConfigWarnings)(nil),       // 80: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 81: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 82: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 83: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 84: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 85: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 86: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 87: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 88: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 89: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 90: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 91: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 92: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 93: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 94: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 95: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 96: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 97: slimfaas.v1.FunctionRecord
-	(*OperatorStop)(nil),         // 98: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 99: slimfaas.v1.PortGrant
-	(*Replica)(nil),              // 100: slimfaas.v1.Replica
-	(*Identity)(nil),             // 101: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 102: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 103: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 104: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 105: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 106: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 107: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 108: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 109: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 110: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 111: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 112: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 113: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 114: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 115: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 116: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 117: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 118: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 119: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 120: slimfaas.v1.Attempts
-	(*Client)(nil),               // 121: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 122: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 123: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 124: slimfaas.v1.DemandReport
-	(*StreamProblem)(nil),        // 125: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 126: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 127: slimfaas.v1.FunctionDemand
-	(*Stall)(nil),                // 128: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 129: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 130: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 131: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 132: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 133: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 134: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 135: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 136: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 137: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 138: slimfaas.v1.EventResult
-	nil,                          // 139: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 140: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 141: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 142: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 143: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 144: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 145: slimfaas.v1.ReadFileRequest
+	(*NameUsage)(nil),            // 67: slimfaas.v1.NameUsage
+	(*FactsResponse)(nil),        // 68: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 69: slimfaas.v1.Session
+	(*Lock)(nil),                 // 70: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 71: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 72: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 73: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 74: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 75: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 76: slimfaas.v1.ProcessStatus
+	(*CertificateStatus)(nil),    // 77: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 78: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 79: slimfaas.v1.AccessSettings
+	(*ProxyName)(nil),            // 80: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 81: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 82: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 83: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 84: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 85: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 86: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 87: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 88: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 89: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 90: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 91: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 92: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 93: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 94: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 95: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 96: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 97: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 98: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 99: slimfaas.v1.FunctionRecord
+	(*OperatorStop)(nil),         // 100: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 101: slimfaas.v1.PortGrant
+	(*Replica)(nil),              // 102: slimfaas.v1.Replica
+	(*Identity)(nil),             // 103: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 104: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 105: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 106: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 107: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 108: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 109: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 110: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 111: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 112: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 113: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 114: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 115: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 116: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 117: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 118: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 119: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 120: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 121: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 122: slimfaas.v1.Attempts
+	(*Client)(nil),               // 123: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 124: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 125: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 126: slimfaas.v1.DemandReport
+	(*UnreadStream)(nil),         // 127: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 128: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 129: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 130: slimfaas.v1.FunctionDemand
+	(*Stall)(nil),                // 131: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 132: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 133: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 134: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 135: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 136: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 137: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 138: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 139: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 140: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 141: slimfaas.v1.EventResult
+	nil,                          // 142: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 143: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 144: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 145: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 146: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 147: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 148: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 149: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -11348,11 +11631,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	140, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	141, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	144, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	145, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	142, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	146, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -11391,122 +11674,126 @@ var file_slimfaas_proto_depIdxs = []int32{
 	0,   // 54: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
 	65,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
 	5,   // 56: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	68,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	69,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	70,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	71,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	3,   // 61: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	83,  // 62: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	75,  // 63: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	76,  // 64: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	77,  // 65: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	78,  // 66: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	80,  // 67: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	82,  // 68: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	121, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	79,  // 70: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	81,  // 71: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	74,  // 72: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	83,  // 73: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	94,  // 74: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	95,  // 75: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	96,  // 76: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	100, // 77: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	7,   // 78: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	99,  // 79: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	98,  // 80: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 81: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	104, // 82: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	104, // 83: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	103, // 84: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 85: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 86: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	101, // 87: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	102, // 88: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 89: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	139, // 90: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	96,  // 91: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	96,  // 92: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	105, // 93: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	97,  // 94: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	100, // 95: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	97,  // 96: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	96,  // 97: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	114, // 98: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	112, // 99: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	113, // 100: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	113, // 101: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	123, // 102: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	122, // 103: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	122, // 104: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	116, // 105: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	115, // 106: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	118, // 107: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	75,  // 108: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	121, // 109: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	96,  // 110: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	127, // 111: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	83,  // 112: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	126, // 113: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	143, // 114: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	125, // 115: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	128, // 116: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	132, // 117: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	75,  // 118: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	144, // 119: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	136, // 120: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	138, // 121: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	12,  // 122: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	31,  // 123: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	29,  // 124: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	51,  // 125: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	53,  // 126: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	59,  // 127: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	61,  // 128: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	63,  // 129: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	55,  // 130: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	57,  // 131: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	66,  // 132: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	72,  // 133: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	73,  // 134: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	39,  // 135: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	140, // 136: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	145, // 137: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	106, // 138: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	84,  // 139: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	86,  // 140: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	87,  // 141: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	88,  // 142: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	90,  // 143: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	92,  // 144: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 145: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	32,  // 146: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	30,  // 147: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	52,  // 148: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	54,  // 149: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	60,  // 150: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	62,  // 151: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	64,  // 152: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	56,  // 153: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	58,  // 154: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	67,  // 155: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	124, // 156: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	74,  // 157: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	40,  // 158: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	142, // 159: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	40,  // 160: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	107, // 161: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	85,  // 162: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	89,  // 163: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 164: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 165: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 166: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	93,  // 167: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	145, // [145:168] is the sub-list for method output_type
-	122, // [122:145] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	69,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	70,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	71,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	72,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	142, // 61: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	3,   // 62: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	85,  // 63: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	76,  // 64: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	77,  // 65: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	78,  // 66: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	79,  // 67: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	82,  // 68: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	84,  // 69: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	123, // 70: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	80,  // 71: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	83,  // 72: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	75,  // 73: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	85,  // 74: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	96,  // 75: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	97,  // 76: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	98,  // 77: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	102, // 78: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	81,  // 79: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	7,   // 80: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	101, // 81: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	100, // 82: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 83: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	106, // 84: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	106, // 85: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	105, // 86: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 87: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 88: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	103, // 89: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	104, // 90: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 91: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	143, // 92: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	98,  // 93: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	98,  // 94: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	107, // 95: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	99,  // 96: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	102, // 97: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	99,  // 98: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	98,  // 99: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	116, // 100: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	114, // 101: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	115, // 102: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	115, // 103: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	125, // 104: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	124, // 105: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	124, // 106: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	118, // 107: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	117, // 108: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	120, // 109: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	76,  // 110: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	123, // 111: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	98,  // 112: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	130, // 113: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	85,  // 114: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	129, // 115: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	147, // 116: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	128, // 117: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	127, // 118: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	131, // 119: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	135, // 120: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	76,  // 121: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	148, // 122: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	139, // 123: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	141, // 124: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	67,  // 125: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	12,  // 126: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	31,  // 127: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	29,  // 128: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	51,  // 129: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	53,  // 130: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	59,  // 131: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	61,  // 132: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	63,  // 133: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	55,  // 134: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	57,  // 135: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	66,  // 136: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	73,  // 137: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	74,  // 138: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	39,  // 139: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	144, // 140: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	149, // 141: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	108, // 142: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	86,  // 143: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	88,  // 144: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	89,  // 145: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	90,  // 146: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	92,  // 147: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	94,  // 148: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 149: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	32,  // 150: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	30,  // 151: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	52,  // 152: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	54,  // 153: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	60,  // 154: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	62,  // 155: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	64,  // 156: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	56,  // 157: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	58,  // 158: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	68,  // 159: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	126, // 160: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	75,  // 161: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	40,  // 162: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	146, // 163: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	40,  // 164: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	109, // 165: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	87,  // 166: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	91,  // 167: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 168: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 169: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	93,  // 170: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	95,  // 171: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	149, // [149:172] is the sub-list for method output_type
+	126, // [126:149] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -11550,21 +11837,21 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[82].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[84].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[87].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[120].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[121].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[89].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[123].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[124].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   129,
+			NumMessages:   133,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

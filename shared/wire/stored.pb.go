@@ -32,6 +32,7 @@ type StoredRequest struct {
 	Query         string                 `protobuf:"bytes,3,opt,name=query" json:"query,omitempty"` // raw, without the question mark
 	Headers       []*Header              `protobuf:"bytes,4,rep,name=headers" json:"headers,omitempty"`
 	Body          []byte                 `protobuf:"bytes,5,opt,name=body" json:"body,omitempty"`
+	Project       string                 `protobuf:"bytes,21,opt,name=project" json:"project,omitempty"`     // the Compose project of the function that the call was accepted for, if any
 	Publisher     *Publisher             `protobuf:"bytes,20,opt,name=publisher" json:"publisher,omitempty"` // only in a stream message
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -100,6 +101,13 @@ func (x *StoredRequest) GetBody() []byte {
 		return x.Body
 	}
 	return nil
+}
+
+func (x *StoredRequest) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
 }
 
 func (x *StoredRequest) GetPublisher() *Publisher {
@@ -364,13 +372,14 @@ var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
 	"\n" +
-	"\fstored.proto\x12\vslimfaas.v1\"\xca\x01\n" +
+	"\fstored.proto\x12\vslimfaas.v1\"\xe4\x01\n" +
 	"\rStoredRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
 	"\x05query\x18\x03 \x01(\tR\x05query\x12-\n" +
 	"\aheaders\x18\x04 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
-	"\x04body\x18\x05 \x01(\fR\x04body\x124\n" +
+	"\x04body\x18\x05 \x01(\fR\x04body\x12\x18\n" +
+	"\aproject\x18\x15 \x01(\tR\aproject\x124\n" +
 	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\"\xcd\x01\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
