@@ -51,6 +51,8 @@ type TCPOptions struct {
 	Port int `json:"Port,omitempty"`
 	// AllowFrom lists the networks that are admitted in addition to internal callers.
 	AllowFrom []netip.Prefix `json:"AllowFrom,omitempty"`
+	// AllowNamespace also admits the pods of the function's Kubernetes namespace.
+	AllowNamespace bool `json:"AllowNamespace,omitempty"`
 	// HasAllowFrom is true if SlimFaas/TcpAllowFrom covers the port, even if only with the value "internal".
 	HasAllowFrom bool `json:"HasAllowFrom,omitempty"`
 	// WakeOnData delays waking the function until the client has sent a byte.
@@ -72,6 +74,7 @@ func (s *Specification) TCPOptionsFor(port int) TCPOptions {
 				merged.AllowFrom = append(merged.AllowFrom, network)
 			}
 		}
+		merged.AllowNamespace = merged.AllowNamespace || options.AllowNamespace
 		merged.HasAllowFrom = merged.HasAllowFrom || options.HasAllowFrom
 		merged.WakeOnData = merged.WakeOnData || options.WakeOnData
 		merged.ProxyProtocol = merged.ProxyProtocol || options.ProxyProtocol
@@ -181,16 +184,20 @@ func (a annotationSet) readTCPAllowFrom(spec *Specification) {
 		}
 		options := spec.editTCPOptions(port)
 		options.HasAllowFrom, options.AllowFrom = true, append(options.AllowFrom, networks...)
+		if strings.EqualFold(strings.TrimSpace(source), "namespace") {
+			options.AllowNamespace = true
+		}
 	}
 	if !isValid {
 		spec.TCPOptions = nil
 	}
 }
 
-// parseSource parses a CIDR, an IP address, "all" or "internal". If text is invalid, it describes a valid one.
+// parseSource parses a CIDR, an IP address, "all", "namespace" or "internal". If text is invalid, it describes a
+// valid one.
 func parseSource(text string) (networks []netip.Prefix, expected string) {
 	switch strings.ToLower(text) {
-	case "internal":
+	case "internal", "namespace":
 		return nil, ""
 	case "all":
 		return []netip.Prefix{
@@ -203,7 +210,7 @@ func parseSource(text string) (networks []netip.Prefix, expected string) {
 	}
 	switch {
 	case err != nil:
-		return nil, "a CIDR such as 10.0.0.0/8, an IP address, all or internal"
+		return nil, "a CIDR such as 10.0.0.0/8, an IP address, namespace, all or internal"
 	case network.Addr().Is4In6():
 		return nil, "an IPv4 address without the ::ffff: prefix"
 	// A typo such as 10.1.2.3/3 for /32 must not admit an eighth of the internet.

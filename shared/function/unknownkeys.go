@@ -200,6 +200,7 @@ func (s *Specification) closeToExternalCallers() {
 	s.makeSubscriptionsPrivate()
 	for i := range s.TCPOptions {
 		s.TCPOptions[i].AllowFrom = nil
+		s.TCPOptions[i].AllowNamespace = false
 	}
 }
 

@@ -24,6 +24,8 @@ type Port struct {
 	Protocol    string `json:"Protocol"`
 	// Service is the name and port of the Kubernetes Service for which the port was allocated, if any.
 	Service string `json:"Service,omitempty"`
+	// AllowNamespace means that a TCP port admits the pods of the function's Kubernetes namespace.
+	AllowNamespace bool `json:"AllowNamespace,omitempty"`
 	// AllowFrom lists the CIDRs that a TCP port admits in addition to internal callers.
 	AllowFrom     []string `json:"AllowFrom,omitempty"`
 	WakeOnData    bool     `json:"WakeOnData,omitempty"`
@@ -37,6 +39,7 @@ func FromGrants(grants []*wire.PortGrant) []Port {
 		port := Port{
 			Port: int(grant.GetPort()), ReplicaPort: int(grant.GetReplicaPort()), Protocol: HTTP, Service: grant.GetService(),
 			AllowFrom: grant.GetAllowFrom(), WakeOnData: grant.GetWakeOnData(), ProxyProtocol: grant.GetProxyProtocol(),
+			AllowNamespace: grant.GetAllowNamespace(),
 		}
 		if grant.GetTcp() {
 			port.Protocol = TCP
@@ -59,6 +62,9 @@ func (p Port) String() string {
 func (p Port) ExternalCallers() string {
 	if slices.Contains(p.AllowFrom, "0.0.0.0/0") && slices.Contains(p.AllowFrom, "::/0") {
 		return "everyone"
+	}
+	if p.AllowNamespace {
+		return strings.Join(append([]string{"the pods of its namespace"}, p.AllowFrom...), ", ")
 	}
 	return strings.Join(p.AllowFrom, ", ")
 }

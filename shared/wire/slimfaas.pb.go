@@ -5306,6 +5306,7 @@ type ProcessStatus struct {
 	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`             // only the leading scaler, once it has listed the workloads
 	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"` // scalers only
 	VanishedFunctions  []string               `protobuf:"bytes,72,rep,name=vanished_functions,json=vanishedFunctions,proto3" json:"vanished_functions,omitempty"`   // only the leading scaler: a note on each, for users
+	ServiceProblems    []*RoutedService       `protobuf:"bytes,30,rep,name=service_problems,json=serviceProblems,proto3" json:"service_problems,omitempty"`         // only the leading scaler
 	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                              // the scaler runs on Kubernetes
 	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                  // edges only: who last woke each function in a wake loop
 	unknownFields      protoimpl.UnknownFields
@@ -5401,6 +5402,13 @@ func (x *ProcessStatus) GetMissingPermissions() []*MissingPermission {
 func (x *ProcessStatus) GetVanishedFunctions() []string {
 	if x != nil {
 		return x.VanishedFunctions
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetServiceProblems() []*RoutedService {
+	if x != nil {
+		return x.ServiceProblems
 	}
 	return nil
 }
@@ -6858,6 +6866,10 @@ type FunctionRecord struct {
 	// assigns_ports is set by every scaler that knows about ports. If it is not set, the record says nothing about ports,
 	// and an edge keeps those that the function had.
 	AssignsPorts bool `protobuf:"varint,51,opt,name=assigns_ports,json=assignsPorts,proto3" json:"assigns_ports,omitempty"`
+	// namespace_pods holds the addresses of all pods in the function's namespace, if a port has allow_namespace.
+	NamespacePods *Identity `protobuf:"bytes,52,opt,name=namespace_pods,json=namespacePods,proto3" json:"namespace_pods,omitempty"`
+	// services is set in one record, which is named like a job's and is no function. The uninstall hook reads it.
+	Services []*RoutedService `protobuf:"bytes,53,rep,name=services,proto3" json:"services,omitempty"`
 	// project is the Compose project, if any. It tells a function from another one that takes over its name.
 	Project string `protobuf:"bytes,100,opt,name=project,proto3" json:"project,omitempty"`
 	// ignored_hosts are the host names of workloads that are ignored because this function has their name.
@@ -7089,6 +7101,20 @@ func (x *FunctionRecord) GetAssignsPorts() bool {
 	return false
 }
 
+func (x *FunctionRecord) GetNamespacePods() *Identity {
+	if x != nil {
+		return x.NamespacePods
+	}
+	return nil
+}
+
+func (x *FunctionRecord) GetServices() []*RoutedService {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
 func (x *FunctionRecord) GetProject() string {
 	if x != nil {
 		return x.Project
@@ -7231,11 +7257,12 @@ type PortGrant struct {
 	// port. It is empty for a port of SlimFaas/Listen, which an edge opens only if EDGE_LISTEN_PORTS has it.
 	Service string `protobuf:"bytes,4,opt,name=service,proto3" json:"service,omitempty"`
 	// The remaining fields apply to TCP ports. allow_from lists the CIDRs that are admitted besides internal callers.
-	AllowFrom     []string `protobuf:"bytes,5,rep,name=allow_from,json=allowFrom,proto3" json:"allow_from,omitempty"`
-	WakeOnData    bool     `protobuf:"varint,6,opt,name=wake_on_data,json=wakeOnData,proto3" json:"wake_on_data,omitempty"`        // wake the function only after the client's first byte
-	ProxyProtocol bool     `protobuf:"varint,7,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"` // send a PROXY protocol v2 header to the replica
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AllowFrom      []string `protobuf:"bytes,5,rep,name=allow_from,json=allowFrom,proto3" json:"allow_from,omitempty"`
+	WakeOnData     bool     `protobuf:"varint,6,opt,name=wake_on_data,json=wakeOnData,proto3" json:"wake_on_data,omitempty"`           // wake the function only after the client's first byte
+	ProxyProtocol  bool     `protobuf:"varint,7,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`    // send a PROXY protocol v2 header to the replica
+	AllowNamespace bool     `protobuf:"varint,8,opt,name=allow_namespace,json=allowNamespace,proto3" json:"allow_namespace,omitempty"` // also admit FunctionRecord.namespace_pods
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PortGrant) Reset() {
@@ -7317,6 +7344,83 @@ func (x *PortGrant) GetProxyProtocol() bool {
 	return false
 }
 
+func (x *PortGrant) GetAllowNamespace() bool {
+	if x != nil {
+		return x.AllowNamespace
+	}
+	return false
+}
+
+// RoutedService is the state of a Kubernetes Service that has SlimFaas/TargetFunction instead of a selector.
+type RoutedService struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`       // namespace/name
+	Problem string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // continues the sentence "Service NAME …"; empty if there is none
+	Remedy  string                 `protobuf:"bytes,3,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// handover_unix_ms identifies the request for a handover that has been completed for this Service, or has failed.
+	HandoverUnixMs int64 `protobuf:"varint,4,opt,name=handover_unix_ms,json=handoverUnixMs,proto3" json:"handover_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RoutedService) Reset() {
+	*x = RoutedService{}
+	mi := &file_slimfaas_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoutedService) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoutedService) ProtoMessage() {}
+
+func (x *RoutedService) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
+func (*RoutedService) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *RoutedService) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RoutedService) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RoutedService) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *RoutedService) GetHandoverUnixMs() int64 {
+	if x != nil {
+		return x.HandoverUnixMs
+	}
+	return 0
+}
+
 type Replica struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7355,7 +7459,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7367,7 +7471,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7380,7 +7484,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Replica) GetName() string {
@@ -7513,7 +7617,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7629,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7642,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7567,7 +7671,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7579,7 +7683,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7592,7 +7696,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7620,7 +7724,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7736,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7749,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7675,7 +7779,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7687,7 +7791,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7700,7 +7804,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7757,7 +7861,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7769,7 +7873,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7782,7 +7886,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7850,7 +7954,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7862,7 +7966,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7875,7 +7979,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -7896,7 +8000,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7908,7 +8012,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7921,7 +8025,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -7956,7 +8060,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7968,7 +8072,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7981,7 +8085,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8011,7 +8115,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8023,7 +8127,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8036,7 +8140,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8073,7 +8177,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8189,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8202,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8144,7 +8248,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8156,7 +8260,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8169,7 +8273,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8248,7 +8352,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8364,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8377,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8308,7 +8412,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8320,7 +8424,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8333,7 +8437,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8404,7 +8508,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8416,7 +8520,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8429,7 +8533,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8608,7 +8712,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8620,7 +8724,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8633,7 +8737,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8688,7 +8792,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +8804,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +8817,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8740,7 +8844,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8752,7 +8856,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8765,7 +8869,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8795,7 +8899,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8807,7 +8911,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8820,7 +8924,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -8915,7 +9019,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8927,7 +9031,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8940,7 +9044,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -8982,7 +9086,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8994,7 +9098,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9007,7 +9111,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9044,7 +9148,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9160,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9173,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Client) GetFunction() string {
@@ -9110,7 +9214,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9122,7 +9226,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9135,7 +9239,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9169,7 +9273,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9181,7 +9285,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9194,7 +9298,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9263,7 +9367,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9275,7 +9379,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9288,7 +9392,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9393,7 +9497,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9405,7 +9509,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9418,7 +9522,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -9449,7 +9553,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9461,7 +9565,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9474,7 +9578,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -9526,7 +9630,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9538,7 +9642,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9551,7 +9655,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9616,7 +9720,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9628,7 +9732,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9641,7 +9745,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9762,7 +9866,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9774,7 +9878,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9787,7 +9891,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -9828,7 +9932,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9840,7 +9944,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9853,7 +9957,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -9874,7 +9978,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9886,7 +9990,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9899,7 +10003,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -9927,7 +10031,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9939,7 +10043,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9952,7 +10056,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10024,7 +10128,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10036,7 +10140,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10049,7 +10153,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -10089,7 +10193,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10101,7 +10205,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10114,7 +10218,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -10172,7 +10276,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10184,7 +10288,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10197,7 +10301,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -10238,7 +10342,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10250,7 +10354,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10263,7 +10367,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -10323,7 +10427,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10335,7 +10439,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10348,7 +10452,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -10407,7 +10511,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10419,7 +10523,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10432,7 +10536,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10470,7 +10574,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10482,7 +10586,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10495,7 +10599,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10899,7 +11003,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\x93\x04\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xda\x04\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -10909,7 +11013,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06access\x18\x06 \x01(\v2\x1b.slimfaas.v1.AccessSettingsR\x06access\x12D\n" +
 	"\x0fconfig_warnings\x18\a \x01(\v2\x1b.slimfaas.v1.ConfigWarningsR\x0econfigWarnings\x12O\n" +
 	"\x13missing_permissions\x18\b \x03(\v2\x1e.slimfaas.v1.MissingPermissionR\x12missingPermissions\x12-\n" +
-	"\x12vanished_functions\x18H \x03(\tR\x11vanishedFunctions\x12\x1b\n" +
+	"\x12vanished_functions\x18H \x03(\tR\x11vanishedFunctions\x12E\n" +
+	"\x10service_problems\x18\x1e \x03(\v2\x1a.slimfaas.v1.RoutedServiceR\x0fserviceProblems\x12\x1b\n" +
 	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
 	"\x06wakers\x18\n" +
 	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\"}\n" +
@@ -11011,7 +11116,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd1\t\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc7\n" +
+	"\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -11039,7 +11145,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bworkload\x18! \x01(\tR\bworkload\x12\x1a\n" +
 	"\bwarnings\x18( \x03(\tR\bwarnings\x12,\n" +
 	"\x05ports\x182 \x03(\v2\x16.slimfaas.v1.PortGrantR\x05ports\x12#\n" +
-	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12\x18\n" +
+	"\rassigns_ports\x183 \x01(\bR\fassignsPorts\x12<\n" +
+	"\x0enamespace_pods\x184 \x01(\v2\x15.slimfaas.v1.IdentityR\rnamespacePods\x126\n" +
+	"\bservices\x185 \x03(\v2\x1a.slimfaas.v1.RoutedServiceR\bservices\x12\x18\n" +
 	"\aproject\x18d \x01(\tR\aproject\x12#\n" +
 	"\rignored_hosts\x18e \x03(\tR\fignoredHosts\x12\x15\n" +
 	"\x05alias\x18\xac\x01 \x01(\tR\x05alias\x12!\n" +
@@ -11055,7 +11163,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rsince_unix_ms\x18\x02 \x01(\x03R\vsinceUnixMs\x12%\n" +
 	"\x0efinal_replicas\x18\x03 \x01(\x05R\rfinalReplicas\x120\n" +
 	"\x14replicas_after_batch\x18\x04 \x01(\x05R\x12replicasAfterBatchB\r\n" +
-	"\v_timeout_ms\"\xd6\x01\n" +
+	"\v_timeout_ms\"\xff\x01\n" +
 	"\tPortGrant\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12!\n" +
 	"\freplica_port\x18\x02 \x01(\rR\vreplicaPort\x12\x10\n" +
@@ -11065,7 +11173,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"allow_from\x18\x05 \x03(\tR\tallowFrom\x12 \n" +
 	"\fwake_on_data\x18\x06 \x01(\bR\n" +
 	"wakeOnData\x12%\n" +
-	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\"\x89\x05\n" +
+	"\x0eproxy_protocol\x18\a \x01(\bR\rproxyProtocol\x12'\n" +
+	"\x0fallow_namespace\x18\b \x01(\bR\x0eallowNamespace\"\x7f\n" +
+	"\rRoutedService\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x16\n" +
+	"\x06remedy\x18\x03 \x01(\tR\x06remedy\x12(\n" +
+	"\x10handover_unix_ms\x18\x04 \x01(\x03R\x0ehandoverUnixMs\"\x89\x05\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -11463,7 +11577,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 133)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11567,54 +11681,55 @@ var file_slimfaas_proto_goTypes = []any{
 	(*FunctionRecord)(nil),       // 99: slimfaas.v1.FunctionRecord
 	(*OperatorStop)(nil),         // 100: slimfaas.v1.OperatorStop
 	(*PortGrant)(nil),            // 101: slimfaas.v1.PortGrant
-	(*Replica)(nil),              // 102: slimfaas.v1.Replica
-	(*Identity)(nil),             // 103: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 104: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 105: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 106: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 107: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 108: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 109: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 110: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 111: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 112: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 113: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 114: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 115: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 116: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 117: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 118: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 119: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 120: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 121: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 122: slimfaas.v1.Attempts
-	(*Client)(nil),               // 123: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 124: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 125: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 126: slimfaas.v1.DemandReport
-	(*UnreadStream)(nil),         // 127: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 128: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 129: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 130: slimfaas.v1.FunctionDemand
-	(*Stall)(nil),                // 131: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 132: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 133: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 134: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 135: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 136: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 137: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 138: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 139: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 140: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 141: slimfaas.v1.EventResult
-	nil,                          // 142: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 143: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 144: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 145: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 146: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 147: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 148: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 149: slimfaas.v1.ReadFileRequest
+	(*RoutedService)(nil),        // 102: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 103: slimfaas.v1.Replica
+	(*Identity)(nil),             // 104: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 105: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 106: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 107: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 108: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 109: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 110: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 111: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 112: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 113: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 114: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 115: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 116: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 117: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 118: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 119: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 120: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 121: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 122: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 123: slimfaas.v1.Attempts
+	(*Client)(nil),               // 124: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 125: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 126: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 127: slimfaas.v1.DemandReport
+	(*UnreadStream)(nil),         // 128: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 129: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 130: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 131: slimfaas.v1.FunctionDemand
+	(*Stall)(nil),                // 132: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 133: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 134: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 135: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 136: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 137: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 138: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 139: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 140: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 141: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 142: slimfaas.v1.EventResult
+	nil,                          // 143: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 144: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 145: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 146: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 147: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 148: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 149: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 150: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -11631,11 +11746,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	144, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	145, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	145, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	146, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	146, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	147, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -11678,7 +11793,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	70,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
 	71,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	72,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	142, // 61: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	143, // 61: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
 	3,   // 62: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
 	85,  // 63: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	76,  // 64: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
@@ -11687,113 +11802,116 @@ var file_slimfaas_proto_depIdxs = []int32{
 	79,  // 67: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
 	82,  // 68: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
 	84,  // 69: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	123, // 70: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	80,  // 71: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	83,  // 72: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	75,  // 73: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	85,  // 74: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	96,  // 75: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	97,  // 76: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	98,  // 77: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	102, // 78: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	81,  // 79: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	7,   // 80: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	101, // 81: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	100, // 82: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 83: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	106, // 84: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	106, // 85: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	105, // 86: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 87: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 88: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	103, // 89: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	104, // 90: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 91: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	143, // 92: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	98,  // 93: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	98,  // 94: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	107, // 95: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	99,  // 96: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	102, // 97: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	99,  // 98: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	98,  // 99: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	116, // 100: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	114, // 101: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	115, // 102: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	115, // 103: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	125, // 104: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	124, // 105: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	124, // 106: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	118, // 107: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	117, // 108: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	120, // 109: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	76,  // 110: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	123, // 111: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	98,  // 112: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	130, // 113: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	85,  // 114: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	129, // 115: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	147, // 116: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	128, // 117: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	127, // 118: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	131, // 119: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	135, // 120: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	76,  // 121: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	148, // 122: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	139, // 123: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	141, // 124: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	67,  // 125: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	12,  // 126: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	31,  // 127: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	29,  // 128: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	51,  // 129: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	53,  // 130: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	59,  // 131: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	61,  // 132: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	63,  // 133: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	55,  // 134: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	57,  // 135: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	66,  // 136: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	73,  // 137: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	74,  // 138: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	39,  // 139: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	144, // 140: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	149, // 141: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	108, // 142: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	86,  // 143: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	88,  // 144: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	89,  // 145: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	90,  // 146: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	92,  // 147: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	94,  // 148: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 149: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	32,  // 150: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	30,  // 151: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	52,  // 152: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	54,  // 153: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	60,  // 154: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	62,  // 155: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	64,  // 156: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	56,  // 157: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	58,  // 158: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	68,  // 159: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	126, // 160: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	75,  // 161: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	40,  // 162: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	146, // 163: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	40,  // 164: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	109, // 165: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	87,  // 166: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	91,  // 167: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 168: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 169: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	93,  // 170: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	95,  // 171: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	149, // [149:172] is the sub-list for method output_type
-	126, // [126:149] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	102, // 70: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	124, // 71: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	80,  // 72: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	83,  // 73: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	75,  // 74: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	85,  // 75: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	96,  // 76: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	97,  // 77: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	98,  // 78: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	103, // 79: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	81,  // 80: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	7,   // 81: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	101, // 82: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	104, // 83: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	102, // 84: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	100, // 85: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 86: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	107, // 87: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	107, // 88: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	106, // 89: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 90: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 91: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	104, // 92: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	105, // 93: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 94: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	144, // 95: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	98,  // 96: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	98,  // 97: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	108, // 98: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	99,  // 99: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	103, // 100: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	99,  // 101: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	98,  // 102: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	117, // 103: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	115, // 104: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	116, // 105: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	116, // 106: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	126, // 107: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	125, // 108: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	125, // 109: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	119, // 110: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	118, // 111: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	121, // 112: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	76,  // 113: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	124, // 114: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	98,  // 115: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	131, // 116: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	85,  // 117: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	130, // 118: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	148, // 119: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	129, // 120: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	128, // 121: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	132, // 122: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	136, // 123: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	76,  // 124: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	149, // 125: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	140, // 126: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	142, // 127: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	67,  // 128: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	12,  // 129: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	31,  // 130: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	29,  // 131: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	51,  // 132: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	53,  // 133: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	59,  // 134: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	61,  // 135: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	63,  // 136: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	55,  // 137: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	57,  // 138: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	66,  // 139: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	73,  // 140: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	74,  // 141: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	39,  // 142: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	145, // 143: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	150, // 144: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	109, // 145: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	86,  // 146: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	88,  // 147: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	89,  // 148: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	90,  // 149: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	92,  // 150: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	94,  // 151: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 152: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	32,  // 153: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	30,  // 154: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	52,  // 155: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	54,  // 156: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	60,  // 157: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	62,  // 158: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	64,  // 159: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	56,  // 160: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	58,  // 161: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	68,  // 162: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	127, // 163: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	75,  // 164: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	40,  // 165: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	147, // 166: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	40,  // 167: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	110, // 168: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	87,  // 169: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	91,  // 170: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 171: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 172: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	93,  // 173: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	95,  // 174: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	152, // [152:175] is the sub-list for method output_type
+	129, // [129:152] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -11843,15 +11961,15 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_End)(nil),
 	}
 	file_slimfaas_proto_msgTypes[89].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[123].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[124].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[125].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   133,
+			NumMessages:   134,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
