@@ -1,0 +1,90 @@
+package helm
+
+import (
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// installProduction installs SlimFaas as the docs describe, with the production values, routed Services in the
+// namespace shop, and the given changes. It returns a pool that trusts the edges' certificate.
+func (op *operator) installProduction(changes string) *x509.CertPool {
+	op.t.Helper()
+	op.waitForOutput("kubectl get namespace slimfaas-system shop blog --ignore-not-found -o name", "")
+	op.writeFile("api-keys.txt", "ci "+apiKey+"\n")
+	op.writeFile("operator-keys.txt", "admin test-key-of-an-operator\n")
+	roots := op.writeCertificate()
+	op.editValues("{registry: slimfaas, tag: dev, routedServices: {namespaces: [shop]}}")
+	op.editValues(changes)
+	op.runDocBlock(kubernetesPage, "helm install")
+	return roots
+}
+
+// installTraefik starts the Ingress controller and returns its URL. nodeSelector is a YAML map.
+func (op *operator) installTraefik(nodeSelector string) string {
+	op.t.Helper()
+	manifest := op.runShell("cat " + op.testdata("traefik.yaml"))
+	op.writeFile("traefik.yaml", strings.Replace(manifest, "nodeSelector: {}", "nodeSelector: "+nodeSelector, 1))
+	op.waitForOutput("kubectl get namespace traefik --ignore-not-found -o name", "")
+	op.t.Cleanup(func() { op.runShell("kubectl delete -f traefik.yaml --wait=false") })
+	op.runShell("kubectl apply -f traefik.yaml; kubectl -n traefik rollout status deployment/traefik --timeout=5m")
+	return "http://" + op.runShell("kubectl -n traefik get pods -o jsonpath={.items[0].status.podIP}") + ":8000/"
+}
+
+// testdata returns the path of a file in testdata, quoted for the shell.
+func (op *operator) testdata(name string) string {
+	return fmt.Sprintf("%q", op.repoRoot+"/integration/kube/helm/testdata/"+name)
+}
+
+// application is a release of testdata/application behind Traefik.
+type application struct {
+	op         *operator
+	namespace  string
+	traefikURL string
+}
+
+// installApplication installs nginx, the backend and Redis, and waits until a call succeeds.
+func (op *operator) installApplication(namespace, traefikURL, values string) *application {
+	op.t.Helper()
+	app := &application{op: op, namespace: namespace, traefikURL: traefikURL}
+	app.upgrade(values)
+	op.waitFor("the application responds", func() error { return app.call(10 * time.Second) })
+	return app
+}
+
+// upgrade changes the given values with `helm upgrade`, and waits for the rollout.
+func (a *application) upgrade(values string) {
+	a.op.t.Helper()
+	a.op.writeFile("application.yaml", values)
+	a.op.runShell("helm upgrade --install application " + a.op.testdata("application") + " -n " + a.namespace +
+		" --create-namespace --reuse-values -f application.yaml")
+	a.op.runShell("kubectl -n " + a.namespace + " rollout status deployment frontend backend redis --timeout=5m")
+}
+
+// call makes one request through Traefik, nginx, the backend and Redis, on a new connection.
+func (a *application) call(timeout time.Duration) error {
+	return getOK(a.traefikURL, a.namespace+".example.com", timeout)
+}
+
+// getOK returns an error unless a request on a new connection gets a complete 200 response. host may be empty.
+func getOK(url, host string, timeout time.Duration) error {
+	request, err := http.NewRequest(http.MethodGet, url, http.NoBody)
+	if err != nil {
+		return err
+	}
+	request.Host = host
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%w: %s: %s", errUnexpectedResponse, response.Status, body)
+	}
+	return err
+}
