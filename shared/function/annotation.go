@@ -43,6 +43,7 @@ const (
 	AnnotationRequireKey       = "SlimFaas/RequireKey"
 	AnnotationEventsWake       = "SlimFaas/EventsWake"
 	AnnotationWakeOnDeploy     = "SlimFaas/WakeOnDeploy"
+	AnnotationWakeGroup        = "SlimFaas/WakeGroup"
 	AnnotationPreserveHost     = "SlimFaas/PreserveHost"
 	AnnotationKeepPrefix       = "SlimFaas/KeepPrefix"
 	AnnotationFixPaths         = "SlimFaas/FixPaths"
@@ -82,7 +83,7 @@ var (
 		AnnotationDefaultTrust, AnnotationConfiguration, AnnotationSchedule, AnnotationScale, AnnotationHealth,
 		AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle, AnnotationIdleCheck,
 		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey,
-		AnnotationEventsWake,
+		AnnotationEventsWake, AnnotationWakeGroup,
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationForwardPrefer, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
@@ -185,7 +186,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.IdleCheck = reader.readIdleCheck()
 	spec.Port = reader.whole(AnnotationPort, 0, bounds{1, 65535, ""})
 	spec.WaitingPage = reader.boolean(AnnotationWaitingPage, false)
-	spec.NoWakePaths = reader.readNoWakePaths()
+	spec.NoWakePaths, spec.NoWakeHeaders = reader.readNoWakePaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
 	spec.Hosts, spec.HostPaths = reader.readHosts()
 	reader.readPorts(&spec)
@@ -242,6 +243,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 				AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
+	spec.WakeGroup = reader.readWakeGroup()
 	spec.Group = reader.readGroup(&spec)
 	return spec
 }

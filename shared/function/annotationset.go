@@ -238,21 +238,32 @@ func (a annotationSet) readRequireKey() (required bool, keyHolders []string) {
 }
 
 // readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes. An entry keeps its optional request
-// kind, which is an HTTP method or WS for WebSocket, as in "GET:mcp".
-func (a annotationSet) readNoWakePaths() []string {
+// kind, which is an HTTP method or WS for WebSocket, as in "GET:mcp". Entries of the form header:NAME=VALUE are
+// returned separately.
+func (a annotationSet) readNoWakePaths() (paths []string, headers []RequestFilter) {
 	const key = AnnotationNoWakePaths
-	var paths []string
 	for _, item := range a.stringList(key) {
+		if filter, ok := parseHeaderFilter(item); ok {
+			if filter.Header == "" || strings.ContainsAny(filter.Header, ":/ ") {
+				a.diag.addWarning("%s: %q is ignored: expected header:NAME=VALUE or header:NAME", key, truncate(item))
+			} else {
+				headers = append(headers, filter)
+			}
+			continue
+		}
 		kind := ""
 		if hasMethodPrefix(item) {
 			kindEnd := strings.IndexByte(item, ':') + 1
 			kind, item = item[:kindEnd], item[kindEnd:]
 		}
+		if _, ok := parseHeaderFilter(item); ok {
+			a.diag.addWarning("%s: %q is read as a path; to match the header, remove %q", key, truncate(item), kind)
+		}
 		if path := a.pathPrefix(key, item); path != "" || item == "/" {
 			paths = append(paths, kind+path)
 		}
 	}
-	return paths
+	return paths, headers
 }
 
 // pathPrefix normalizes a path prefix. The result is empty for "/", which matches every path, and for an item
@@ -329,16 +340,13 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 func (a annotationSet) readFilters(key string) []RequestFilter {
 	var filters []RequestFilter
 	for _, item := range a.stringList(key) {
-		var f RequestFilter
-		kind, rest, hasColon := strings.Cut(item, ":")
-		if hasColon && strings.EqualFold(strings.TrimSpace(kind), "header") {
-			f.Header, f.Value, _ = strings.Cut(rest, "=")
-		} else {
+		f, isHeader := parseHeaderFilter(item)
+		if !isHeader {
 			path, query, _ := strings.Cut(item, "?")
 			f.Path = NormalizePath(path)
 			f.Query, f.Value, _ = strings.Cut(query, "=")
+			f.Value = strings.TrimSpace(f.Value)
 		}
-		f.Header, f.Value = strings.TrimSpace(f.Header), strings.TrimSpace(f.Value)
 		if f.Path+f.Query+f.Header == "" {
 			a.diag.addProblem(key, item, "a path, a query parameter or a header, such as /hooks/check, "+
 				"?validationToken or header:aeg-event-type=SubscriptionValidation")
@@ -347,6 +355,16 @@ func (a annotationSet) readFilters(key string) []RequestFilter {
 		filters = append(filters, f)
 	}
 	return filters
+}
+
+// parseHeaderFilter parses header:NAME=VALUE or header:NAME. It returns false if item has another prefix.
+func parseHeaderFilter(item string) (RequestFilter, bool) {
+	kind, rest, hasColon := strings.Cut(item, ":")
+	if !hasColon || !strings.EqualFold(strings.TrimSpace(kind), "header") {
+		return RequestFilter{}, false
+	}
+	name, value, _ := strings.Cut(rest, "=")
+	return RequestFilter{Header: strings.TrimSpace(name), Value: strings.TrimSpace(value)}, true
 }
 
 // readSessionAffinity reads SlimFaas/SessionAffinity, which is "cookie", "client" or "header:NAME".

@@ -72,7 +72,26 @@ func (a annotationSet) readGroup(spec *Specification) *Group {
 	return &Group{Name: name, MinStay: cmp.Or(minStay, defaultMinStay), MaxWait: cmp.Or(maxWait, defaultMaxWait)}
 }
 
-// GroupID identifies an exclusive group.
+// readWakeGroup reads SlimFaas/WakeGroup. It returns "" if the annotation is absent or invalid.
+func (a annotationSet) readWakeGroup() string {
+	name, ok := a.text(AnnotationWakeGroup)
+	if !ok {
+		return ""
+	}
+	if !ValidName(name) {
+		a.diag.addProblem(AnnotationWakeGroup, name, "one name of lowercase letters, digits, '_', '.' and '-', "+
+			"such as preview-42")
+		return ""
+	}
+	if _, isExclusive := a.text(AnnotationExclusiveGroup); isExclusive {
+		a.diag.addProblem(AnnotationWakeGroup, name, "no wake group for a member of an exclusive group (%s), because "+
+			"it runs only in its turn; remove one of the two annotations", AnnotationExclusiveGroup)
+		return ""
+	}
+	return name
+}
+
+// GroupID identifies an exclusive group or a wake group.
 type GroupID struct{ Namespace, Name string }
 
 // NeededMember returns the member of an exclusive group that must run for the named function to work, or "". That

@@ -54,7 +54,7 @@ func (s *Specification) PathVisibility(path string) Visibility {
 const KindWebSocket = "WS"
 
 // Wakes reports whether a request wakes the function and keeps it awake. kind is the request's method or
-// KindWebSocket, and path is given as for NormalizePath.
+// KindWebSocket, and path is given as for NormalizePath. HasNoWakeHeader checks the other headers.
 func (s *Specification) Wakes(kind, path, userAgent string) bool {
 	if len(s.NoWakePaths) > 0 {
 		path = NormalizePath(path)
@@ -68,6 +68,11 @@ func (s *Specification) Wakes(kind, path, userAgent string) bool {
 		}
 	}
 	return len(s.NoWakeUserAgents) == 0 || s.matchNoWakeUserAgent(userAgent) == ""
+}
+
+// HasNoWakeHeader reports whether a request's header matches one of NoWakeHeaders, ignoring case.
+func (s *Specification) HasNoWakeHeader(header map[string][]string) bool {
+	return slices.ContainsFunc(s.NoWakeHeaders, func(f RequestFilter) bool { return f.matches("", "", header) })
 }
 
 // matchNoWakeUserAgent returns the first entry of NoWakeUserAgents that userAgent contains, or "".

@@ -25,6 +25,7 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 		schedule.TimeZoneID = defaultZone
 	}
 	rules, _ := root.section("Default")
+	schedule.Default.Days = readDays(rules)
 	wakeUps, _ := rules.list("WakeUp")
 	for i, item := range wakeUps {
 		fieldName := fmt.Sprintf("WakeUp[%d]", i)
@@ -105,7 +106,7 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	var latestAt time.Time
 	zone := s.Schedule.location()
 	for _, rule := range rules {
-		for _, at := range nearbyOccurrences(now, rule, zone) {
+		for _, at := range s.Schedule.Default.nearbyOccurrences(now, rule, zone) {
 			if !at.After(now) && at.After(latestAt) {
 				latestAt = at
 			}
@@ -116,23 +117,30 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 
 // IdleTimeout returns how long the function may be idle at this time of day before it scales down to
 // ReplicasMin. A single ScaleDownTimeout applies from its time until midnight. If there are several, each
-// applies until the next one, even across midnight.
+// applies until the next one, even across midnight. No rule lasts into a day that Days leaves out.
 func (s Specification) IdleTimeout(now time.Time) time.Duration {
-	timeoutSeconds := s.TimeoutSecondBeforeSetReplicasMin
-	rules := s.Schedule.Default.ScaleDownTimeout
-	if len(rules) > 0 {
-		zone := s.Schedule.location()
-		var latestAt time.Time
-		for _, rule := range rules {
-			for _, at := range nearbyOccurrences(now, rule.Time, zone) {
-				isToday := sameDay(at, now, zone)
-				if at.Before(now) && at.After(latestAt) && (isToday || len(rules) > 1) {
-					latestAt, timeoutSeconds = at, rule.Value
-				}
+	timeout := time.Duration(s.TimeoutSecondBeforeSetReplicasMin) * time.Second
+	rules := s.Schedule.Default
+	if len(rules.ScaleDownTimeout) == 0 {
+		return timeout
+	}
+	zone := s.Schedule.location()
+	today := now.In(zone).Weekday()
+	if !rules.appliesOn(today) {
+		return timeout
+	}
+	yesterday := (today + daysPerWeek - 1) % daysPerWeek
+	carriesOver := len(rules.ScaleDownTimeout) > 1 && rules.appliesOn(yesterday)
+	var latestAt time.Time
+	for _, rule := range rules.ScaleDownTimeout {
+		for _, at := range rules.nearbyOccurrences(now, rule.Time, zone) {
+			if at.Before(now) && at.After(latestAt) && (carriesOver || sameDay(at, now, zone)) {
+				latestAt = at
+				timeout = time.Duration(rule.Value) * time.Second
 			}
 		}
 	}
-	return time.Duration(timeoutSeconds) * time.Second
+	return timeout
 }
 
 // NextScheduleChange returns the first instant after now at which the result of LastWake or IdleTimeout may
@@ -140,23 +148,25 @@ func (s Specification) IdleTimeout(now time.Time) time.Duration {
 func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 	var next time.Time
 	zone := s.Schedule.location()
-	updateNext := func(rule string, delay time.Duration) {
-		for _, at := range nearbyOccurrences(now, rule, zone) {
+	rules := s.Schedule.Default
+	updateNext := func(instants []time.Time, delay time.Duration) {
+		for _, at := range instants {
 			at = at.Add(delay)
 			if at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
 		}
 	}
-	for _, rule := range s.Schedule.Default.WakeUp {
-		updateNext(rule, 0)
+	for _, rule := range rules.WakeUp {
+		updateNext(rules.nearbyOccurrences(now, rule, zone), 0)
 	}
-	timeouts := s.Schedule.Default.ScaleDownTimeout
+	timeouts := rules.ScaleDownTimeout
 	for _, rule := range timeouts {
-		updateNext(rule.Time, 1) // 1 ns later, because a rule applies strictly after its time
+		updateNext(rules.nearbyOccurrences(now, rule.Time, zone), 1) // 1 ns later, because a rule applies strictly after its time
 	}
-	if len(timeouts) == 1 {
-		updateNext("00:00", 0)
+	endsAtMidnight := len(timeouts) == 1 || (len(timeouts) > 1 && len(rules.Days) > 0)
+	if endsAtMidnight {
+		updateNext(ScheduleRules{}.nearbyOccurrences(now, "00:00", zone), 0)
 	}
 	return next, !next.IsZero()
 }
@@ -170,15 +180,22 @@ func sameDay(a, b time.Time, zone *time.Location) bool {
 // nearbyOccurrences returns the instants at which timeOfDay ("HH:mm") occurs in zone, from two local days
 // before now until one day after. It goes two days back because a clock change can move an occurrence to the
 // next day. SlimFaas for .NET uses the UTC day instead, which is wrong around midnight in zones far from UTC.
-func nearbyOccurrences(now time.Time, timeOfDay string, zone *time.Location) []time.Time {
+// With Days, it covers a further week in both directions, and leaves out the other days.
+func (r ScheduleRules) nearbyOccurrences(now time.Time, timeOfDay string, zone *time.Location) []time.Time {
 	minute, ok := parseMinuteOfDay(timeOfDay)
 	if !ok {
 		return nil
 	}
 	year, month, day := now.In(zone).Date()
 	instants := make([]time.Time, 0, 4)
-	for offset := -2; offset <= 1; offset++ {
-		instants = append(instants, resolveLocalTime(year, month, day+offset, minute, zone))
+	extraDays := 0
+	if len(r.Days) > 0 {
+		extraDays = daysPerWeek
+	}
+	for offset := -2 - extraDays; offset <= 1+extraDays; offset++ {
+		if r.appliesOn(time.Date(year, month, day+offset, 0, 0, 0, 0, time.UTC).Weekday()) {
+			instants = append(instants, resolveLocalTime(year, month, day+offset, minute, zone))
+		}
 	}
 	return instants
 }

@@ -130,6 +130,8 @@ type Specification struct {
 	AllowVolumeDeletion bool `json:"AllowVolumeDeletion,omitempty"`
 	// Group (extension) is the exclusive group of which the function is a member, or nil.
 	Group *Group `json:"Group,omitempty"`
+	// WakeGroup (extension) names a set of functions in one namespace. Activity of one counts as activity of all.
+	WakeGroup string `json:"WakeGroup,omitempty"`
 	// WaitingPage (extension) serves browsers a self-refreshing page while the function wakes.
 	WaitingPage bool `json:"WaitingPage,omitempty"`
 	// NoWakePaths and NoWakeUserAgents (extension) select non-waking requests, which neither wake the
@@ -138,6 +140,8 @@ type Specification struct {
 	// of the User-Agent header.
 	NoWakePaths      []string `json:"NoWakePaths,omitempty"`
 	NoWakeUserAgents []string `json:"NoWakeUserAgents,omitempty"`
+	// NoWakeHeaders (extension) are the entries of SlimFaas/NoWakePaths that have the form header:NAME=VALUE.
+	NoWakeHeaders []RequestFilter `json:"NoWakeHeaders,omitempty"`
 	// NoWakeStatuses (extension) maps entries of NoWakeUserAgents to the status that they get while the
 	// function is asleep and healthy.
 	NoWakeStatuses map[string]int `json:"NoWakeStatuses,omitempty"`
@@ -229,6 +233,8 @@ type Schedule struct {
 type ScheduleRules struct {
 	WakeUp           []string           `json:"WakeUp,omitempty"` // times of day ("HH:mm") at which to wake
 	ScaleDownTimeout []ScaleDownTimeout `json:"ScaleDownTimeout,omitempty"`
+	// Days (extension) lists the days on which the rules apply, from "Mon" to "Sun". Empty means every day.
+	Days []string `json:"Days,omitempty"`
 }
 
 // ScaleDownTimeout sets the idle timeout to Value seconds from Time ("HH:mm") on.

@@ -65,13 +65,19 @@ sections:
         description: The number of replicas that start when the function wakes from zero. Autoscaling does not go below it.
       - name: SlimFaas/Schedule
         type: JSON
-        example: '{"TimeZoneID": "Europe/Paris", "Default": {"WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
+        example: '{"TimeZoneID": "Europe/Paris", "Default": {"Days": "Mon-Fri", "WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
         dotnet: true
         description: >-
-          Wakes the function and changes its idle timeout by time of day. The rules apply every day of the week. The example
-          keeps a function awake from 08:00 to 18:00.
+          Wakes the function and changes its idle timeout by time of day. The example keeps a function awake from 08:00 to
+          18:00 on weekdays.
         fields:
           - {name: TimeZoneID, type: IANA time zone, default: GB, description: The time zone of all times in the schedule.}
+          - name: Default.Days
+            type: list
+            unset: every day
+            description: >-
+              Days and ranges on which the rules apply, such as `Mon-Fri` or `Mon,Wed,Sat-Sun`. On other days, the normal
+              idle timeout applies from midnight.
           - {name: Default.WakeUp, type: "array of `HH:mm`", description: "Times at which the function is woken, as if it had received a call."}
           - name: Default.ScaleDownTimeout[].Time
             type: "`HH:mm`"
@@ -93,13 +99,21 @@ sections:
         example: "true"
         dotnet: true
         description: Counts the activity of any function as activity of this one, so that it wakes and sleeps with the others.
+      - name: SlimFaas/WakeGroup
+        type: string
+        unset: the function wakes alone
+        example: preview-42
+        description: >-
+          Names a group of functions in one namespace that wake in parallel and share their activity. Each keeps its own
+          idle timeout. A member of an exclusive group cannot join.
       - name: SlimFaas/NoWakePaths
         type: list of path prefixes
         example: /health,GET:/mcp,WS:/
         description: >-
           Requests for these paths neither wake the function nor keep it awake. While it is asleep they get 503 with the
           problem type `urn:slimfaas:asleep`. Begin an item with a method, or with `WS:` for WebSockets, to match only such
-          requests. Case is ignored.
+          requests. An item `header:NAME=VALUE` matches by a header instead, and `header:NAME` matches any value.
+          Case is ignored.
       - name: SlimFaas/NoWakeUserAgents
         type: list
         example: kube-probe,UptimeRobot=200

@@ -107,7 +107,8 @@ func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
 	if userAgents := r.Header["User-Agent"]; len(userAgents) > 0 {
 		userAgent = userAgents[0]
 	}
-	return info.Function.Spec().Wakes(methodOrWebSocket, info.Subpath, userAgent)
+	spec := info.Function.Spec()
+	return spec.Wakes(methodOrWebSocket, info.Subpath, userAgent) && !spec.HasNoWakeHeader(r.Header)
 }
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the

@@ -30,6 +30,7 @@ func (x *exchange) classifyResponse(resp *http.Response) responseKind {
 	switch {
 	case hasEvents && method == http.MethodGet:
 	case x.inbound.Header.Get("Mcp-Method") == "subscriptions/listen":
+	case spec.HasNoWakeHeader(x.inbound.Header):
 	case len(spec.NoWakePaths) > 0 && !spec.Wakes(method, x.subpath, ""):
 	default:
 		return responseKind{connection: replica.StreamedResponse}
