@@ -77,7 +77,7 @@ type Watcher struct {
 	Next chan []byte
 }
 
-// Options configures a Server. Runs, Joins, Consumers, Restart and URL are optional.
+// Options configures a Server. Runs, Joins, Consumers, Restart, Reload and URL are optional.
 type Options struct {
 	Backend Backend
 	Runs    Runs   // nil if this agent runs no jobs
@@ -93,6 +93,8 @@ type Options struct {
 	// Restart handles a request to restart a function or another process of the stack, and returns the same
 	// errors as Backend. If it is nil, the route is absent.
 	Restart func(request wire.LocalRestart) error
+	// Reload replaces the functions of a join, and returns the same errors as Backend. If it is nil, the route is absent.
+	Reload func(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error)
 }
 
 // Server serves the agent API.
@@ -133,6 +135,9 @@ func New(o Options) *Server {
 	}
 	if names, ok := o.Backend.(Names); ok {
 		s.registerNameRoutes(mux, names)
+	}
+	if o.Reload != nil {
+		mux.HandleFunc("POST "+wire.LocalPathReload, s.handleReload)
 	}
 	if o.Joins != nil {
 		mux.HandleFunc("POST "+wire.LocalPathJoin, s.handleJoin)

@@ -153,7 +153,12 @@ type LocalComponent struct {
 	Name  string `json:"name"`
 	PID   int    `json:"pid,omitempty"`
 	Alive bool   `json:"alive"`
+	// Failure says why a helper process last exited, while it keeps exiting or stays down after an error.
+	Failure string `json:"failure,omitempty"`
 }
+
+// LocalHelperPrefix precedes the name of a manifest's helper process in the name of its LocalComponent.
+const LocalHelperPrefix = "process-"
 
 // LocalScale requests a number of replicas. Epoch is the leading scaler's term, and serves as a fencing
 // token: the response is 412 if it is lower than one that the agent has seen. The response is 409 with the

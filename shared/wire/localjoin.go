@@ -45,10 +45,25 @@ type LocalJoined struct {
 	Dashboard string `json:"dashboard,omitempty"`
 	// PortURLs has the URLs of the functions' own ports, by assigned name. It is sent with LocalJoinEventReady.
 	PortURLs map[string][]string `json:"portUrls,omitempty"`
+	// Session identifies the join in a LocalReload. A supervisor that cannot reload does not send it.
+	Session string `json:"session,omitempty"`
+	// Changes says what a reload did with each function, by assigned name: "added", "removed", "restarted" or,
+	// if it was not running, "updated".
+	Changes map[string]string `json:"changes,omitempty"`
 
 	URL   string   `json:"url,omitempty"`   // the stack's entry point
 	Notes []string `json:"notes,omitempty"` // messages to show to the user
 	Error string   `json:"error,omitempty"`
+}
+
+// LocalPathReload replaces the functions of a join: POST LocalReload → LocalJoined. Unchanged functions keep running.
+// The response follows when the change has been applied.
+const LocalPathReload = "/v1/reload"
+
+// LocalReload holds all functions that a join is to have from now on.
+type LocalReload struct {
+	Session string          `json:"session"`
+	Parts   json.RawMessage `json:"parts"` // a manifest.Parts, whose jobs and processes are ignored
 }
 
 // LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
