@@ -20,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -35,16 +36,17 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 	flags := flag.NewFlagSet("pre-uninstall", flag.ContinueOnError)
 	flags.SetOutput(terminal.Err)
 	flags.Usage = func() { fmt.Fprint(terminal.Out, preUninstallUsage) }
-	timeout := flags.Duration("timeout", cli.DefaultWakeAllTimeout, "")
+	timeout := cli.DefaultWakeAllTimeout
+	flags.Var((*typed.DurationFlag)(&timeout), "timeout", "")
 	err := flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		return nil
 	}
-	if err != nil || *timeout <= 0 {
-		*timeout = cli.DefaultWakeAllTimeout
-		fmt.Fprintf(terminal.Err, "invalid arguments; using a timeout of %s\n", *timeout)
+	if err != nil || timeout <= 0 {
+		timeout = cli.DefaultWakeAllTimeout
+		fmt.Fprintf(terminal.Err, "invalid arguments; using a timeout of %s\n", timeout)
 	}
-	err = wakeAllThroughQueue(ctx, *timeout, terminal)
+	err = wakeAllThroughQueue(ctx, timeout, terminal)
 	if err != nil {
 		fmt.Fprintf(terminal.Err,
 			"%v\nContinuing with the uninstall. Scale up any workloads that remain at 0 replicas manually.\n", err)

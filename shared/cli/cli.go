@@ -13,11 +13,13 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // Connect is a callback that locates the edge and returns a client for it. It is called after the command
@@ -160,6 +162,12 @@ func JSONFlag(c *cobra.Command) *bool {
 		c.Flags().VarP(outputFlag{c}, "output", shorthand, "output format: json")
 	}
 	return c.Flags().Bool("json", false, "print JSON (same as --output json)")
+}
+
+// durationFlag adds a flag to c that accepts the same durations as annotations do, such as 1d.
+func durationFlag(c *cobra.Command, name string, value time.Duration, usage string) *time.Duration {
+	c.Flags().Var((*typed.DurationFlag)(&value), name, usage)
+	return &value
 }
 
 // PrintJSON prints v, which may be a json.RawMessage, as indented JSON.

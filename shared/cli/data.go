@@ -164,7 +164,7 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
   slimfaas data put report @report.pdf --file`,
 		Args: argsStartingWithDataID(2, 2, "expected an ID and a value: TEXT, @FILE, or @- for standard input"),
 	}
-	ttl := c.Flags().Duration("ttl", 0, "time until the item expires, such as 10m (default: never)")
+	ttl := durationFlag(c, "ttl", 0, "time until the item expires, such as 10m (default: never)")
 	contentTypeFlag := c.Flags().String("type", "", "Content-Type of a file (default: derived from its extension)")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"id": {args[0]}}

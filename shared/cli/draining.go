@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 const (
@@ -31,7 +32,7 @@ type drainFlags struct {
 
 func addDrainFlags(c *cobra.Command) *drainFlags {
 	flags := &drainFlags{}
-	c.Flags().DurationVar(&flags.timeout, "timeout", 0,
+	c.Flags().Var((*typed.DurationFlag)(&flags.timeout), "timeout",
 		"how long running calls and open connections may delay the stop of a replica (default: the scaler's drain timeouts)")
 	c.Flags().BoolVar(&flags.force, "force", false, "stop the replicas without waiting for running calls")
 	return flags

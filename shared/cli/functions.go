@@ -215,7 +215,7 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
-	wait := c.Flags().Duration("wait", 0, "wait up to this long for a ready replica (at most 1m)")
+	wait := durationFlag(c, "wait", 0, "wait up to this long for a ready replica (at most 1m)")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 || *wait > maxLongPoll {
 			return program.UsageErrorf("--wait must be at most %s", formatDuration(maxLongPoll))
@@ -252,7 +252,7 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(2, 2, "specify a function and a replica count, as in `slimfaas scale api 3`"),
 	}
-	duration := c.Flags().Duration("for", time.Minute, "how long the replica count applies")
+	duration := durationFlag(c, "for", time.Minute, "how long the replica count applies")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		replicas, err := strconv.ParseUint(args[1], 10, 31)

@@ -53,8 +53,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 	}
 	var scope dataScope
 	c.Flags().StringVar(&scope.namespace, "of", "", "use the private data of this function namespace")
-	ttl := c.Flags().Duration("ttl", 30*time.Second, "how long the lock lasts without renewal")
-	wait := c.Flags().Duration("wait", 0, "give up after waiting this long for the lock; waits forever if not set")
+	ttl := durationFlag(c, "ttl", 30*time.Second, "how long the lock lasts without renewal")
+	wait := durationFlag(c, "wait", 0, "give up after waiting this long for the lock; waits forever if not set")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *ttl < time.Second || *wait < 0 {
 			return program.UsageErrorf("--ttl must be at least 1s, and --wait must not be negative")

@@ -41,7 +41,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
 	}
-	wait := c.Flags().Duration("wait", defaultPauseWait,
+	wait := durationFlag(c, "wait", defaultPauseWait,
 		"how long to wait for the replicas to stop; 0 returns at once")
 	flags := addDrainFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {

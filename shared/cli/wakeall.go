@@ -33,7 +33,7 @@ components have been stopped at the same time, as by an uninstall.`,
   slimfaas wake-all --undo`,
 		Args: ArgsBetween(0, 0, ""),
 	}
-	timeout := c.Flags().Duration("timeout", DefaultWakeAllTimeout, "how long to wait until all functions are ready")
+	timeout := durationFlag(c, "timeout", DefaultWakeAllTimeout, "how long to wait until all functions are ready")
 	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *timeout < time.Second {

@@ -14,11 +14,14 @@ var durationUnits = map[string]string{
 	"msec": "1ms", "millisecond": "1ms", "milliseconds": "1ms",
 }
 
-// Duration parses a duration as a user typed it, such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare
+// Duration parses a duration as a user typed it, such as 90s, 1h30m, 10 minutes, 2d, 1d12h or 00:05:00. A bare
 // number is multiplied by bareNumberUnit. If that is 0, the only valid bare number is 0.
 func Duration(text string, bareNumberUnit time.Duration) (time.Duration, bool) {
 	text = strings.ToLower(Unquote(text))
 	if d, err := time.ParseDuration(text); err == nil && (text != "0" || bareNumberUnit == 0) {
+		return d, true
+	}
+	if d, ok := parseDaysAndRest(text); ok {
 		return d, true
 	}
 	if clockParts := strings.Split(text, ":"); len(clockParts) == 3 {
@@ -46,6 +49,17 @@ func Duration(text string, bareNumberUnit time.Duration) (time.Duration, bool) {
 		return time.Duration(math.Round(d)), true
 	}
 	return 0, false
+}
+
+// parseDaysAndRest parses whole days that are followed by smaller units, as in 1d12h.
+func parseDaysAndRest(text string) (time.Duration, bool) {
+	number, rest, _ := strings.Cut(text, "d")
+	days, err := strconv.ParseUint(number, 10, 32)
+	if err != nil || rest == "" {
+		return 0, false
+	}
+	d, err := time.ParseDuration(strconv.FormatUint(24*days, 10) + "h" + rest)
+	return d, err == nil
 }
 
 // sizeUnits maps Kubernetes size suffixes, in lower case, to bytes.

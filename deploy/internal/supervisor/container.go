@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // containerDrainTimeout is the default for EDGE_DRAIN in the all-in-one container. At shutdown the edge (the
@@ -40,8 +41,8 @@ func (p launchPlan) edgeGracePeriod() time.Duration {
 	if p.dockerDriverDir == "" {
 		return defaultEdgeGracePeriod
 	}
-	drainTimeout, err := time.ParseDuration(p.environ["EDGE_DRAIN"])
-	if err != nil { // unset, or invalid and reported by the edge
+	drainTimeout, ok := typed.Duration(p.environ["EDGE_DRAIN"], time.Second)
+	if !ok { // unset, or invalid and reported by the edge
 		drainTimeout = containerDrainTimeout
 	}
 	return 2*drainTimeout + time.Second

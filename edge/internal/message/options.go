@@ -80,13 +80,12 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 	return opts, errors.Join(errs...)
 }
 
-// parseDuration parses whole seconds or a Go duration such as "1h30m", and reports whether text is valid.
+// parseDuration parses whole seconds or a duration such as "1h30m" or "1d", and reports whether text is valid.
 func parseDuration(text string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second, true
 	}
-	d, err := time.ParseDuration(text)
-	return d, err == nil
+	return typed.Duration(text, 0)
 }
 
 // Fingerprint returns a hash that tells a retry from a different request with the same idempotency key. It

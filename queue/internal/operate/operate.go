@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // Exit codes of the sub-commands.
@@ -170,7 +171,8 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 			"comma-separated node addresses, as host:port or URLs (default: QUEUE_MEMBERS and QUEUE_API_ADDRESS)")
 		f.StringVar(&inv.secretsDir, "secrets", inv.SecretsDir,
 			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
-		f.DurationVar(&inv.timeout, "wait", defaultTimeout(command.name), "how long to retry before giving up")
+		inv.timeout = defaultTimeout(command.name)
+		f.Var((*typed.DurationFlag)(&inv.timeout), "wait", "`duration` for which to retry before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":
