@@ -61,6 +61,8 @@ type LocalWorkload struct {
 	Finished bool `json:"finished,omitempty"`
 	// Unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	Unreachable string `json:"unreachable,omitempty"`
+	// SharesAddress is set if its replicas use another container's address. See LocalReplica.SharedHost.
+	SharesAddress bool `json:"sharesAddress,omitempty"`
 	// NoScaleDown says why the agent refuses to lower the replica count.
 	NoScaleDown string `json:"noScaleDown,omitempty"`
 	// Busy describes work that keeps the function awake and that only the agent can see.
