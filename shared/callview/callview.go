@@ -26,6 +26,8 @@ type Status struct {
 	// Stream and MessageID are present only if the call delivers a stream message.
 	Stream    string `json:"Stream,omitempty"`
 	MessageID string `json:"MessageId,omitempty"`
+	// WaitsForOrderingKey is true while another call with the same ordering key has to finish first.
+	WaitsForOrderingKey bool `json:"WaitsForOrderingKey,omitempty"`
 }
 
 // States maps call states to their names in the API.
@@ -49,6 +51,9 @@ type Line struct {
 	Replica string `json:"Replica"` // the replica that is processing the call, if any
 	// LastResponse is the beginning of a dead letter's last response.
 	LastResponse string `json:"LastResponse,omitempty"`
+	// OrderingKey is empty if the request is no longer stored. BlockedBy is the ID of the call that holds the key.
+	OrderingKey string `json:"OrderingKey,omitempty"`
+	BlockedBy   string `json:"BlockedBy,omitempty"`
 }
 
 // NewLine converts the queue's description of a call to a Line.
@@ -56,6 +61,10 @@ func NewLine(id callid.ID, c *wire.Call) Line {
 	line := Line{Status: NewStatus(id, c), Size: c.GetSize(), Replica: c.GetReplica(), LastResponse: c.GetLastResponse()}
 	// Beginning holds the first bytes of the encoded request.
 	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
+	line.OrderingKey = c.GetOrderingKey()
+	if holder := c.GetBlockedBy(); len(holder) == len(id) {
+		line.BlockedBy = callid.ID(holder).String()
+	}
 	return line
 }
 
@@ -66,7 +75,7 @@ func NewStatus(id callid.ID, c *wire.Call) Status {
 		Tries: c.GetTries(), MaxTries: c.GetMaxTries(),
 		EnqueuedAt: FormatTime(c.GetEnqueuedUnixMs()), StartedAt: FormatTime(c.GetStartedUnixMs()),
 		NextTryAt: FormatTime(c.GetNextTryUnixMs()), FinishedAt: FormatTime(c.GetFinishedUnixMs()),
-		Stream: c.GetStream(), MessageID: c.GetStreamMessageId(),
+		Stream: c.GetStream(), MessageID: c.GetStreamMessageId(), WaitsForOrderingKey: len(c.GetBlockedBy()) > 0,
 	}
 	if status := c.GetLastStatus(); status != 0 {
 		s.LastStatus = &status

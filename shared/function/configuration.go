@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -45,6 +46,9 @@ func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTim
 	c = Default().Configuration
 	root, ok := parseJSONAnnotation(AnnotationConfiguration, text, diag)
 	if !ok {
+		if strings.Contains(text, "RateLimit") { // a syntax error must not lift the limit
+			c.DefaultAsync.RateLimit = invalidRateLimit
+		}
 		return c, false
 	}
 	if s, ok := root.section("DefaultSync"); ok {
@@ -57,6 +61,7 @@ func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTim
 	if s, ok := root.section("DefaultAsync"); ok {
 		c.DefaultAsync = readRetries(s)
 		c.DefaultAsync.NoCallback = !s.boolean("WaitForCallback", true)
+		c.DefaultAsync.RateLimit = readRateLimit(s)
 		s.knownFields["DeadLetterQueue"] = true // ignored: the queue's settings control dead letter retention
 		s.warnUnknownFields()
 	}

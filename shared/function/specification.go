@@ -219,6 +219,8 @@ type RetryConfiguration struct {
 	// NoCallback (extension, async calls only) makes a 202 response complete the call. Otherwise a 202 means
 	// that the result follows in a callback. Users write it as WaitForCallback: false.
 	NoCallback bool `json:"NoCallback,omitempty"`
+	// RateLimit (extension, async calls and stream messages only) limits how often attempts start.
+	RateLimit RateLimit `json:"RateLimit,omitempty"`
 }
 
 // Schedule wakes a function and changes its idle timeout by local time of day.

@@ -83,8 +83,9 @@ func (b *batcher) submit(ctx context.Context, pending *pendingOp) (*wire.OpResul
 func newPendingOp(op *wire.Op) *pendingOp {
 	pending := &pendingOp{singleOp: [1]*wire.Op{op}, enqueuedAt: time.Now(), done: make(chan struct{})}
 	pending.ops = pending.singleOp[:]
-	if accept := op.GetAccept(); accept != nil && len(accept.Payload) > wire.MaxFrame {
+	if accept, orderingKey := op.AcceptAndKey(); accept != nil && len(accept.Payload) > wire.MaxFrame {
 		pending.ops = splitAccept(accept)
+		pending.ops[0] = wire.NewAcceptOp(pending.ops[0].GetAccept(), orderingKey)
 	}
 	for _, o := range pending.ops {
 		pending.sizeBytes += wire.OpSize(o)

@@ -18,7 +18,11 @@ import (
 // Otherwise its Data is the HTTP response that refuses the message. A message that may have been stored fails with
 // ErrOutcomeUnknown; after any other error, it was not stored. The caller must not modify m afterwards.
 func (c *Client) Publish(ctx context.Context, m *wire.PublishMessage) (*wire.OpResult, error) {
-	result, err := c.streamBatcher.submit(ctx, newPendingOp(&wire.Op{Op: &wire.Op_Publish{Publish: m}}))
+	op := &wire.Op{Op: &wire.Op_Publish{Publish: m}}
+	if m.GetOrderingKey() != 0 {
+		op.Op = &wire.Op_OrderedPublish{OrderedPublish: m}
+	}
+	result, err := c.streamBatcher.submit(ctx, newPendingOp(op))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("publishing: %w", err)

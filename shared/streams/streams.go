@@ -11,6 +11,9 @@ const MaxBodyBytes = 14 << 20
 // WindowSize is how many messages of a subscription may be unfinished. The queue's replicated state depends on it.
 const WindowSize = 1000
 
+// MaxBlockedMessages is how many more may wait for their ordering keys. The replicated state depends on it too.
+const MaxBlockedMessages = 10_000
+
 // The default and the largest number of items on a page.
 const (
 	DefaultPageSize = 100

@@ -801,6 +801,8 @@ type Op struct {
 	//	*Op_DropUpload
 	//	*Op_WriteData
 	//	*Op_Publish
+	//	*Op_OrderedAccept
+	//	*Op_OrderedPublish
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -969,6 +971,24 @@ func (x *Op) GetPublish() *PublishMessage {
 	return nil
 }
 
+func (x *Op) GetOrderedAccept() *OrderedAccept {
+	if x != nil {
+		if x, ok := x.Op.(*Op_OrderedAccept); ok {
+			return x.OrderedAccept
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetOrderedPublish() *PublishMessage {
+	if x != nil {
+		if x, ok := x.Op.(*Op_OrderedPublish); ok {
+			return x.OrderedPublish
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1029,6 +1049,15 @@ type Op_Publish struct {
 	Publish *PublishMessage `protobuf:"bytes,40,opt,name=publish,proto3,oneof"` // may be retried, because its ID is remembered
 }
 
+type Op_OrderedAccept struct {
+	// Requests with an ordering key are separate operations, so that an older leader refuses them.
+	OrderedAccept *OrderedAccept `protobuf:"bytes,41,opt,name=ordered_accept,json=orderedAccept,proto3,oneof"`
+}
+
+type Op_OrderedPublish struct {
+	OrderedPublish *PublishMessage `protobuf:"bytes,42,opt,name=ordered_publish,json=orderedPublish,proto3,oneof"`
+}
+
 func (*Op_Accept) isOp_Op() {}
 
 func (*Op_AcceptFrame) isOp_Op() {}
@@ -1056,6 +1085,63 @@ func (*Op_DropUpload) isOp_Op() {}
 func (*Op_WriteData) isOp_Op() {}
 
 func (*Op_Publish) isOp_Op() {}
+
+func (*Op_OrderedAccept) isOp_Op() {}
+
+func (*Op_OrderedPublish) isOp_Op() {}
+
+// OrderedAccept enqueues a call that starts only after the function's earlier calls with the same key have finished.
+type OrderedAccept struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Accept        *Accept                `protobuf:"bytes,1,opt,name=accept,proto3" json:"accept,omitempty"`
+	OrderingKey   uint64                 `protobuf:"fixed64,2,opt,name=ordering_key,json=orderingKey,proto3" json:"ordering_key,omitempty"` // a hash of the key and of its caller's scope; never 0
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrderedAccept) Reset() {
+	*x = OrderedAccept{}
+	mi := &file_slimfaas_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderedAccept) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderedAccept) ProtoMessage() {}
+
+func (x *OrderedAccept) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderedAccept.ProtoReflect.Descriptor instead.
+func (*OrderedAccept) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *OrderedAccept) GetAccept() *Accept {
+	if x != nil {
+		return x.Accept
+	}
+	return nil
+}
+
+func (x *OrderedAccept) GetOrderingKey() uint64 {
+	if x != nil {
+		return x.OrderingKey
+	}
+	return 0
+}
 
 type OpResult struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1085,7 +1171,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_slimfaas_proto_msgTypes[4]
+	mi := &file_slimfaas_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1183,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[4]
+	mi := &file_slimfaas_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1196,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{4}
+	return file_slimfaas_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *OpResult) GetCode() Code {
@@ -1205,7 +1291,7 @@ type Accept struct {
 
 func (x *Accept) Reset() {
 	*x = Accept{}
-	mi := &file_slimfaas_proto_msgTypes[5]
+	mi := &file_slimfaas_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1303,7 @@ func (x *Accept) String() string {
 func (*Accept) ProtoMessage() {}
 
 func (x *Accept) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[5]
+	mi := &file_slimfaas_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1316,7 @@ func (x *Accept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accept.ProtoReflect.Descriptor instead.
 func (*Accept) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{5}
+	return file_slimfaas_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Accept) GetId() []byte {
@@ -1374,7 +1460,7 @@ type PutPart struct {
 
 func (x *PutPart) Reset() {
 	*x = PutPart{}
-	mi := &file_slimfaas_proto_msgTypes[6]
+	mi := &file_slimfaas_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1472,7 @@ func (x *PutPart) String() string {
 func (*PutPart) ProtoMessage() {}
 
 func (x *PutPart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[6]
+	mi := &file_slimfaas_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1485,7 @@ func (x *PutPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPart.ProtoReflect.Descriptor instead.
 func (*PutPart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+	return file_slimfaas_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutPart) GetId() []byte {
@@ -1455,7 +1541,7 @@ type DropUpload struct {
 
 func (x *DropUpload) Reset() {
 	*x = DropUpload{}
-	mi := &file_slimfaas_proto_msgTypes[7]
+	mi := &file_slimfaas_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1553,7 @@ func (x *DropUpload) String() string {
 func (*DropUpload) ProtoMessage() {}
 
 func (x *DropUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[7]
+	mi := &file_slimfaas_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1566,7 @@ func (x *DropUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropUpload.ProtoReflect.Descriptor instead.
 func (*DropUpload) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{7}
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DropUpload) GetId() []byte {
@@ -1508,7 +1594,7 @@ type AcceptFrame struct {
 
 func (x *AcceptFrame) Reset() {
 	*x = AcceptFrame{}
-	mi := &file_slimfaas_proto_msgTypes[8]
+	mi := &file_slimfaas_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1606,7 @@ func (x *AcceptFrame) String() string {
 func (*AcceptFrame) ProtoMessage() {}
 
 func (x *AcceptFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[8]
+	mi := &file_slimfaas_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1619,7 @@ func (x *AcceptFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptFrame.ProtoReflect.Descriptor instead.
 func (*AcceptFrame) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+	return file_slimfaas_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AcceptFrame) GetId() []byte {
@@ -1569,7 +1655,7 @@ type Callback struct {
 
 func (x *Callback) Reset() {
 	*x = Callback{}
-	mi := &file_slimfaas_proto_msgTypes[9]
+	mi := &file_slimfaas_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1667,7 @@ func (x *Callback) String() string {
 func (*Callback) ProtoMessage() {}
 
 func (x *Callback) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[9]
+	mi := &file_slimfaas_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1680,7 @@ func (x *Callback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Callback.ProtoReflect.Descriptor instead.
 func (*Callback) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{9}
+	return file_slimfaas_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Callback) GetId() []byte {
@@ -1627,7 +1713,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_slimfaas_proto_msgTypes[10]
+	mi := &file_slimfaas_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1725,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[10]
+	mi := &file_slimfaas_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1738,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{10}
+	return file_slimfaas_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Cancel) GetId() []byte {
@@ -1676,7 +1762,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_slimfaas_proto_msgTypes[11]
+	mi := &file_slimfaas_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1774,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[11]
+	mi := &file_slimfaas_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1787,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{11}
+	return file_slimfaas_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OpenSession) GetName() string {
@@ -1743,7 +1829,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_slimfaas_proto_msgTypes[12]
+	mi := &file_slimfaas_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1841,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[12]
+	mi := &file_slimfaas_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1854,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{12}
+	return file_slimfaas_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -1797,7 +1883,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_slimfaas_proto_msgTypes[13]
+	mi := &file_slimfaas_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1895,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[13]
+	mi := &file_slimfaas_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1908,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{13}
+	return file_slimfaas_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AcquireLock) GetLock() string {
@@ -1849,7 +1935,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_slimfaas_proto_msgTypes[14]
+	mi := &file_slimfaas_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1947,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[14]
+	mi := &file_slimfaas_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1960,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{14}
+	return file_slimfaas_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReleaseLock) GetLock() string {
@@ -1900,7 +1986,7 @@ type RecordActivity struct {
 
 func (x *RecordActivity) Reset() {
 	*x = RecordActivity{}
-	mi := &file_slimfaas_proto_msgTypes[15]
+	mi := &file_slimfaas_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +1998,7 @@ func (x *RecordActivity) String() string {
 func (*RecordActivity) ProtoMessage() {}
 
 func (x *RecordActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[15]
+	mi := &file_slimfaas_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2011,7 @@ func (x *RecordActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordActivity.ProtoReflect.Descriptor instead.
 func (*RecordActivity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{15}
+	return file_slimfaas_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecordActivity) GetActivities() []*Activity {
@@ -1945,7 +2031,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_slimfaas_proto_msgTypes[16]
+	mi := &file_slimfaas_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2043,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[16]
+	mi := &file_slimfaas_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2056,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{16}
+	return file_slimfaas_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Activity) GetFunction() string {
@@ -1999,7 +2085,7 @@ type SetScale struct {
 
 func (x *SetScale) Reset() {
 	*x = SetScale{}
-	mi := &file_slimfaas_proto_msgTypes[17]
+	mi := &file_slimfaas_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2097,7 @@ func (x *SetScale) String() string {
 func (*SetScale) ProtoMessage() {}
 
 func (x *SetScale) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[17]
+	mi := &file_slimfaas_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2110,7 @@ func (x *SetScale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetScale.ProtoReflect.Descriptor instead.
 func (*SetScale) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{17}
+	return file_slimfaas_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetScale) GetFunction() string {
@@ -2058,7 +2144,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_slimfaas_proto_msgTypes[18]
+	mi := &file_slimfaas_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2156,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[18]
+	mi := &file_slimfaas_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2169,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{18}
+	return file_slimfaas_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HeartbeatRequest) GetSession() uint64 {
@@ -2112,7 +2198,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_slimfaas_proto_msgTypes[19]
+	mi := &file_slimfaas_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2210,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[19]
+	mi := &file_slimfaas_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2223,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{19}
+	return file_slimfaas_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeartbeatResponse) GetCode() Code {
@@ -2177,7 +2263,7 @@ type DeliverUp struct {
 
 func (x *DeliverUp) Reset() {
 	*x = DeliverUp{}
-	mi := &file_slimfaas_proto_msgTypes[20]
+	mi := &file_slimfaas_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2275,7 @@ func (x *DeliverUp) String() string {
 func (*DeliverUp) ProtoMessage() {}
 
 func (x *DeliverUp) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[20]
+	mi := &file_slimfaas_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2288,7 @@ func (x *DeliverUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverUp.ProtoReflect.Descriptor instead.
 func (*DeliverUp) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{20}
+	return file_slimfaas_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeliverUp) GetUp() isDeliverUp_Up {
@@ -2311,7 +2397,7 @@ type DeliverDown struct {
 
 func (x *DeliverDown) Reset() {
 	*x = DeliverDown{}
-	mi := &file_slimfaas_proto_msgTypes[21]
+	mi := &file_slimfaas_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2323,7 +2409,7 @@ func (x *DeliverDown) String() string {
 func (*DeliverDown) ProtoMessage() {}
 
 func (x *DeliverDown) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[21]
+	mi := &file_slimfaas_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2336,7 +2422,7 @@ func (x *DeliverDown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliverDown.ProtoReflect.Descriptor instead.
 func (*DeliverDown) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{21}
+	return file_slimfaas_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeliverDown) GetDown() isDeliverDown_Down {
@@ -2486,7 +2572,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_slimfaas_proto_msgTypes[22]
+	mi := &file_slimfaas_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2584,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[22]
+	mi := &file_slimfaas_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2597,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{22}
+	return file_slimfaas_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Hello) GetName() string {
@@ -2573,7 +2659,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_slimfaas_proto_msgTypes[23]
+	mi := &file_slimfaas_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2671,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[23]
+	mi := &file_slimfaas_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2684,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{23}
+	return file_slimfaas_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Capacity) GetMaxHeld() uint32 {
@@ -2618,7 +2704,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_slimfaas_proto_msgTypes[24]
+	mi := &file_slimfaas_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2716,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[24]
+	mi := &file_slimfaas_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2729,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{24}
+	return file_slimfaas_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Held) GetId() []byte {
@@ -2675,7 +2761,7 @@ type HeldHeartbeat struct {
 
 func (x *HeldHeartbeat) Reset() {
 	*x = HeldHeartbeat{}
-	mi := &file_slimfaas_proto_msgTypes[25]
+	mi := &file_slimfaas_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2687,7 +2773,7 @@ func (x *HeldHeartbeat) String() string {
 func (*HeldHeartbeat) ProtoMessage() {}
 
 func (x *HeldHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[25]
+	mi := &file_slimfaas_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2700,7 +2786,7 @@ func (x *HeldHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldHeartbeat.ProtoReflect.Descriptor instead.
 func (*HeldHeartbeat) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{25}
+	return file_slimfaas_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HeldHeartbeat) GetCount() uint32 {
@@ -2742,7 +2828,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_slimfaas_proto_msgTypes[26]
+	mi := &file_slimfaas_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2840,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[26]
+	mi := &file_slimfaas_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2853,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{26}
+	return file_slimfaas_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Welcome) GetSession() uint64 {
@@ -2816,7 +2902,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_slimfaas_proto_msgTypes[27]
+	mi := &file_slimfaas_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2914,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[27]
+	mi := &file_slimfaas_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2927,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{27}
+	return file_slimfaas_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetId() []byte {
@@ -2946,7 +3032,7 @@ type ReadPayloadRequest struct {
 
 func (x *ReadPayloadRequest) Reset() {
 	*x = ReadPayloadRequest{}
-	mi := &file_slimfaas_proto_msgTypes[28]
+	mi := &file_slimfaas_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3044,7 @@ func (x *ReadPayloadRequest) String() string {
 func (*ReadPayloadRequest) ProtoMessage() {}
 
 func (x *ReadPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[28]
+	mi := &file_slimfaas_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3057,7 @@ func (x *ReadPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ReadPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{28}
+	return file_slimfaas_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReadPayloadRequest) GetId() []byte {
@@ -3004,7 +3090,7 @@ type ReadPayloadResponse struct {
 
 func (x *ReadPayloadResponse) Reset() {
 	*x = ReadPayloadResponse{}
-	mi := &file_slimfaas_proto_msgTypes[29]
+	mi := &file_slimfaas_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3102,7 @@ func (x *ReadPayloadResponse) String() string {
 func (*ReadPayloadResponse) ProtoMessage() {}
 
 func (x *ReadPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[29]
+	mi := &file_slimfaas_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3115,7 @@ func (x *ReadPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ReadPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{29}
+	return file_slimfaas_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadPayloadResponse) GetData() []byte {
@@ -3051,7 +3137,7 @@ type GrantFrame struct {
 
 func (x *GrantFrame) Reset() {
 	*x = GrantFrame{}
-	mi := &file_slimfaas_proto_msgTypes[30]
+	mi := &file_slimfaas_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3149,7 @@ func (x *GrantFrame) String() string {
 func (*GrantFrame) ProtoMessage() {}
 
 func (x *GrantFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[30]
+	mi := &file_slimfaas_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3162,7 @@ func (x *GrantFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantFrame.ProtoReflect.Descriptor instead.
 func (*GrantFrame) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{30}
+	return file_slimfaas_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GrantFrame) GetId() []byte {
@@ -3119,7 +3205,7 @@ type Withdraw struct {
 
 func (x *Withdraw) Reset() {
 	*x = Withdraw{}
-	mi := &file_slimfaas_proto_msgTypes[31]
+	mi := &file_slimfaas_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3217,7 @@ func (x *Withdraw) String() string {
 func (*Withdraw) ProtoMessage() {}
 
 func (x *Withdraw) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[31]
+	mi := &file_slimfaas_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3230,7 @@ func (x *Withdraw) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Withdraw.ProtoReflect.Descriptor instead.
 func (*Withdraw) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{31}
+	return file_slimfaas_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Withdraw) GetId() []byte {
@@ -3189,7 +3275,7 @@ type TryResult struct {
 
 func (x *TryResult) Reset() {
 	*x = TryResult{}
-	mi := &file_slimfaas_proto_msgTypes[32]
+	mi := &file_slimfaas_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3287,7 @@ func (x *TryResult) String() string {
 func (*TryResult) ProtoMessage() {}
 
 func (x *TryResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[32]
+	mi := &file_slimfaas_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3300,7 @@ func (x *TryResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TryResult.ProtoReflect.Descriptor instead.
 func (*TryResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{32}
+	return file_slimfaas_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TryResult) GetId() []byte {
@@ -3293,7 +3379,7 @@ type ResultAck struct {
 
 func (x *ResultAck) Reset() {
 	*x = ResultAck{}
-	mi := &file_slimfaas_proto_msgTypes[33]
+	mi := &file_slimfaas_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3391,7 @@ func (x *ResultAck) String() string {
 func (*ResultAck) ProtoMessage() {}
 
 func (x *ResultAck) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[33]
+	mi := &file_slimfaas_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3404,7 @@ func (x *ResultAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultAck.ProtoReflect.Descriptor instead.
 func (*ResultAck) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{33}
+	return file_slimfaas_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResultAck) GetId() []byte {
@@ -3350,7 +3436,7 @@ type ListHeld struct {
 
 func (x *ListHeld) Reset() {
 	*x = ListHeld{}
-	mi := &file_slimfaas_proto_msgTypes[34]
+	mi := &file_slimfaas_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3448,7 @@ func (x *ListHeld) String() string {
 func (*ListHeld) ProtoMessage() {}
 
 func (x *ListHeld) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[34]
+	mi := &file_slimfaas_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3461,7 @@ func (x *ListHeld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListHeld.ProtoReflect.Descriptor instead.
 func (*ListHeld) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{34}
+	return file_slimfaas_proto_rawDescGZIP(), []int{35}
 }
 
 // SlotReport lists the concurrency slots for sync calls that an edge holds and wants (ADR 19). It is sent immediately
@@ -3390,7 +3476,7 @@ type SlotReport struct {
 
 func (x *SlotReport) Reset() {
 	*x = SlotReport{}
-	mi := &file_slimfaas_proto_msgTypes[35]
+	mi := &file_slimfaas_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3402,7 +3488,7 @@ func (x *SlotReport) String() string {
 func (*SlotReport) ProtoMessage() {}
 
 func (x *SlotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[35]
+	mi := &file_slimfaas_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3415,7 +3501,7 @@ func (x *SlotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotReport.ProtoReflect.Descriptor instead.
 func (*SlotReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{35}
+	return file_slimfaas_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SlotReport) GetApplied() uint64 {
@@ -3443,7 +3529,7 @@ type FunctionSlots struct {
 
 func (x *FunctionSlots) Reset() {
 	*x = FunctionSlots{}
-	mi := &file_slimfaas_proto_msgTypes[36]
+	mi := &file_slimfaas_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3541,7 @@ func (x *FunctionSlots) String() string {
 func (*FunctionSlots) ProtoMessage() {}
 
 func (x *FunctionSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[36]
+	mi := &file_slimfaas_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3554,7 @@ func (x *FunctionSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionSlots.ProtoReflect.Descriptor instead.
 func (*FunctionSlots) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{36}
+	return file_slimfaas_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FunctionSlots) GetFunction() string {
@@ -3498,7 +3584,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_slimfaas_proto_msgTypes[37]
+	mi := &file_slimfaas_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3596,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[37]
+	mi := &file_slimfaas_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3609,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{37}
+	return file_slimfaas_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Slots) GetReplica() string {
@@ -3566,7 +3652,7 @@ type SlotOrder struct {
 
 func (x *SlotOrder) Reset() {
 	*x = SlotOrder{}
-	mi := &file_slimfaas_proto_msgTypes[38]
+	mi := &file_slimfaas_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3664,7 @@ func (x *SlotOrder) String() string {
 func (*SlotOrder) ProtoMessage() {}
 
 func (x *SlotOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[38]
+	mi := &file_slimfaas_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3677,7 @@ func (x *SlotOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotOrder.ProtoReflect.Descriptor instead.
 func (*SlotOrder) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{38}
+	return file_slimfaas_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SlotOrder) GetVersion() uint64 {
@@ -3620,7 +3706,7 @@ type SlotShare struct {
 
 func (x *SlotShare) Reset() {
 	*x = SlotShare{}
-	mi := &file_slimfaas_proto_msgTypes[39]
+	mi := &file_slimfaas_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3718,7 @@ func (x *SlotShare) String() string {
 func (*SlotShare) ProtoMessage() {}
 
 func (x *SlotShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[39]
+	mi := &file_slimfaas_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3731,7 @@ func (x *SlotShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotShare.ProtoReflect.Descriptor instead.
 func (*SlotShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{39}
+	return file_slimfaas_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SlotShare) GetFunction() string {
@@ -3687,7 +3773,7 @@ type GetCallRequest struct {
 
 func (x *GetCallRequest) Reset() {
 	*x = GetCallRequest{}
-	mi := &file_slimfaas_proto_msgTypes[40]
+	mi := &file_slimfaas_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3785,7 @@ func (x *GetCallRequest) String() string {
 func (*GetCallRequest) ProtoMessage() {}
 
 func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[40]
+	mi := &file_slimfaas_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3798,7 @@ func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallRequest.ProtoReflect.Descriptor instead.
 func (*GetCallRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{40}
+	return file_slimfaas_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetCallRequest) GetId() []byte {
@@ -3746,7 +3832,7 @@ type GetCallResponse struct {
 
 func (x *GetCallResponse) Reset() {
 	*x = GetCallResponse{}
-	mi := &file_slimfaas_proto_msgTypes[41]
+	mi := &file_slimfaas_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3844,7 @@ func (x *GetCallResponse) String() string {
 func (*GetCallResponse) ProtoMessage() {}
 
 func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[41]
+	mi := &file_slimfaas_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3857,7 @@ func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallResponse.ProtoReflect.Descriptor instead.
 func (*GetCallResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{41}
+	return file_slimfaas_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetCallResponse) GetCall() *Call {
@@ -3797,7 +3883,7 @@ type GetResultRequest struct {
 
 func (x *GetResultRequest) Reset() {
 	*x = GetResultRequest{}
-	mi := &file_slimfaas_proto_msgTypes[42]
+	mi := &file_slimfaas_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +3895,7 @@ func (x *GetResultRequest) String() string {
 func (*GetResultRequest) ProtoMessage() {}
 
 func (x *GetResultRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[42]
+	mi := &file_slimfaas_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +3908,7 @@ func (x *GetResultRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResultRequest.ProtoReflect.Descriptor instead.
 func (*GetResultRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{42}
+	return file_slimfaas_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetResultRequest) GetId() []byte {
@@ -3842,7 +3928,7 @@ type GetResultResponse struct {
 
 func (x *GetResultResponse) Reset() {
 	*x = GetResultResponse{}
-	mi := &file_slimfaas_proto_msgTypes[43]
+	mi := &file_slimfaas_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +3940,7 @@ func (x *GetResultResponse) String() string {
 func (*GetResultResponse) ProtoMessage() {}
 
 func (x *GetResultResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[43]
+	mi := &file_slimfaas_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +3953,7 @@ func (x *GetResultResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResultResponse.ProtoReflect.Descriptor instead.
 func (*GetResultResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{43}
+	return file_slimfaas_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetResultResponse) GetCall() *Call {
@@ -3896,7 +3982,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[44]
+	mi := &file_slimfaas_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +3994,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[44]
+	mi := &file_slimfaas_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4007,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{44}
+	return file_slimfaas_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListCallsRequest) GetFunction() string {
@@ -3962,7 +4048,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[45]
+	mi := &file_slimfaas_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3974,7 +4060,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[45]
+	mi := &file_slimfaas_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3987,7 +4073,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{45}
+	return file_slimfaas_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListCallsResponse) GetCalls() []*Call {
@@ -4016,7 +4102,7 @@ type CancelCallsRequest struct {
 
 func (x *CancelCallsRequest) Reset() {
 	*x = CancelCallsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[46]
+	mi := &file_slimfaas_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4114,7 @@ func (x *CancelCallsRequest) String() string {
 func (*CancelCallsRequest) ProtoMessage() {}
 
 func (x *CancelCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[46]
+	mi := &file_slimfaas_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4127,7 @@ func (x *CancelCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallsRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{46}
+	return file_slimfaas_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CancelCallsRequest) GetFunction() string {
@@ -4082,7 +4168,7 @@ type CancelCallsResponse struct {
 
 func (x *CancelCallsResponse) Reset() {
 	*x = CancelCallsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[47]
+	mi := &file_slimfaas_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4180,7 @@ func (x *CancelCallsResponse) String() string {
 func (*CancelCallsResponse) ProtoMessage() {}
 
 func (x *CancelCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[47]
+	mi := &file_slimfaas_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4193,7 @@ func (x *CancelCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallsResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{47}
+	return file_slimfaas_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CancelCallsResponse) GetCount() uint64 {
@@ -4135,7 +4221,7 @@ type ListDeadRequest struct {
 
 func (x *ListDeadRequest) Reset() {
 	*x = ListDeadRequest{}
-	mi := &file_slimfaas_proto_msgTypes[48]
+	mi := &file_slimfaas_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4233,7 @@ func (x *ListDeadRequest) String() string {
 func (*ListDeadRequest) ProtoMessage() {}
 
 func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[48]
+	mi := &file_slimfaas_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4246,7 @@ func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{48}
+	return file_slimfaas_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListDeadRequest) GetFunction() string {
@@ -4195,7 +4281,7 @@ type ListDeadResponse struct {
 
 func (x *ListDeadResponse) Reset() {
 	*x = ListDeadResponse{}
-	mi := &file_slimfaas_proto_msgTypes[49]
+	mi := &file_slimfaas_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4293,7 @@ func (x *ListDeadResponse) String() string {
 func (*ListDeadResponse) ProtoMessage() {}
 
 func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[49]
+	mi := &file_slimfaas_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4306,7 @@ func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{49}
+	return file_slimfaas_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListDeadResponse) GetCode() Code {
@@ -4248,7 +4334,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_slimfaas_proto_msgTypes[50]
+	mi := &file_slimfaas_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4260,7 +4346,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[50]
+	mi := &file_slimfaas_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4273,7 +4359,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{50}
+	return file_slimfaas_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RedriveRequest) GetFunction() string {
@@ -4299,7 +4385,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_slimfaas_proto_msgTypes[51]
+	mi := &file_slimfaas_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4397,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[51]
+	mi := &file_slimfaas_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4410,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{51}
+	return file_slimfaas_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RedriveResponse) GetCount() uint64 {
@@ -4344,7 +4430,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[52]
+	mi := &file_slimfaas_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4356,7 +4442,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[52]
+	mi := &file_slimfaas_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4369,7 +4455,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{52}
+	return file_slimfaas_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PurgeRequest) GetFunction() string {
@@ -4395,7 +4481,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[53]
+	mi := &file_slimfaas_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4493,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[53]
+	mi := &file_slimfaas_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4506,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{53}
+	return file_slimfaas_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PurgeResponse) GetCount() uint64 {
@@ -4455,14 +4541,17 @@ type Call struct {
 	Attributes []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// last_response is the beginning of a dead letter's last response, as text for operators. It is set only in lists
 	// and for GetCallRequest.with_request.
-	LastResponse  string `protobuf:"bytes,30,opt,name=last_response,json=lastResponse,proto3" json:"last_response,omitempty"`
+	LastResponse string `protobuf:"bytes,30,opt,name=last_response,json=lastResponse,proto3" json:"last_response,omitempty"`
+	// blocked_by is the ID of the call that holds the ordering key for which this call waits. It is for operators only.
+	BlockedBy     []byte `protobuf:"bytes,31,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	OrderingKey   string `protobuf:"bytes,32,opt,name=ordering_key,json=orderingKey,proto3" json:"ordering_key,omitempty"` // set only where last_response may be, while the request is kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_slimfaas_proto_msgTypes[54]
+	mi := &file_slimfaas_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4563,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[54]
+	mi := &file_slimfaas_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4576,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{54}
+	return file_slimfaas_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Call) GetId() []byte {
@@ -4616,6 +4705,20 @@ func (x *Call) GetLastResponse() string {
 	return ""
 }
 
+func (x *Call) GetBlockedBy() []byte {
+	if x != nil {
+		return x.BlockedBy
+	}
+	return nil
+}
+
+func (x *Call) GetOrderingKey() string {
+	if x != nil {
+		return x.OrderingKey
+	}
+	return ""
+}
+
 type FactsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// overrides_only leaves out sessions, locks and history. An older node sends everything.
@@ -4630,7 +4733,7 @@ type FactsRequest struct {
 
 func (x *FactsRequest) Reset() {
 	*x = FactsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[55]
+	mi := &file_slimfaas_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4642,7 +4745,7 @@ func (x *FactsRequest) String() string {
 func (*FactsRequest) ProtoMessage() {}
 
 func (x *FactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[55]
+	mi := &file_slimfaas_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4655,7 +4758,7 @@ func (x *FactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsRequest.ProtoReflect.Descriptor instead.
 func (*FactsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{55}
+	return file_slimfaas_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FactsRequest) GetOverridesOnly() bool {
@@ -4690,7 +4793,7 @@ type NameUsage struct {
 
 func (x *NameUsage) Reset() {
 	*x = NameUsage{}
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4805,7 @@ func (x *NameUsage) String() string {
 func (*NameUsage) ProtoMessage() {}
 
 func (x *NameUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4818,7 @@ func (x *NameUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUsage.ProtoReflect.Descriptor instead.
 func (*NameUsage) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{56}
+	return file_slimfaas_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NameUsage) GetHasCalls() bool {
@@ -4747,7 +4850,7 @@ type FactsResponse struct {
 
 func (x *FactsResponse) Reset() {
 	*x = FactsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +4862,7 @@ func (x *FactsResponse) String() string {
 func (*FactsResponse) ProtoMessage() {}
 
 func (x *FactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +4875,7 @@ func (x *FactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsResponse.ProtoReflect.Descriptor instead.
 func (*FactsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{57}
+	return file_slimfaas_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FactsResponse) GetAppliedIndex() uint64 {
@@ -4841,7 +4944,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +4956,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +4969,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{58}
+	return file_slimfaas_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Session) GetId() uint64 {
@@ -4930,7 +5033,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5045,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5058,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{59}
+	return file_slimfaas_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Lock) GetName() string {
@@ -4996,7 +5099,7 @@ type LastActivity struct {
 
 func (x *LastActivity) Reset() {
 	*x = LastActivity{}
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5008,7 +5111,7 @@ func (x *LastActivity) String() string {
 func (*LastActivity) ProtoMessage() {}
 
 func (x *LastActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5021,7 +5124,7 @@ func (x *LastActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastActivity.ProtoReflect.Descriptor instead.
 func (*LastActivity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{60}
+	return file_slimfaas_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LastActivity) GetFunction() string {
@@ -5049,7 +5152,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +5164,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +5177,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Override) GetFunction() string {
@@ -5107,7 +5210,7 @@ type DemandRequest struct {
 
 func (x *DemandRequest) Reset() {
 	*x = DemandRequest{}
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5222,7 @@ func (x *DemandRequest) String() string {
 func (*DemandRequest) ProtoMessage() {}
 
 func (x *DemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5235,7 @@ func (x *DemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandRequest.ProtoReflect.Descriptor instead.
 func (*DemandRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{62}
+	return file_slimfaas_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DemandRequest) GetWithTrouble() bool {
@@ -5151,7 +5254,7 @@ type ClusterRequest struct {
 
 func (x *ClusterRequest) Reset() {
 	*x = ClusterRequest{}
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5266,7 @@ func (x *ClusterRequest) String() string {
 func (*ClusterRequest) ProtoMessage() {}
 
 func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5279,7 @@ func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{63}
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterRequest) GetWithStatus() bool {
@@ -5203,7 +5306,7 @@ type ClusterResponse struct {
 
 func (x *ClusterResponse) Reset() {
 	*x = ClusterResponse{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5318,7 @@ func (x *ClusterResponse) String() string {
 func (*ClusterResponse) ProtoMessage() {}
 
 func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5331,7 @@ func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterResponse.ProtoReflect.Descriptor instead.
 func (*ClusterResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterResponse) GetNode() string {
@@ -5315,7 +5418,7 @@ type ProcessStatus struct {
 
 func (x *ProcessStatus) Reset() {
 	*x = ProcessStatus{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5327,7 +5430,7 @@ func (x *ProcessStatus) String() string {
 func (*ProcessStatus) ProtoMessage() {}
 
 func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5340,7 +5443,7 @@ func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
 func (*ProcessStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ProcessStatus) GetName() string {
@@ -5438,7 +5541,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5553,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5566,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CertificateStatus) GetUse() string {
@@ -5498,7 +5601,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5510,7 +5613,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5523,7 +5626,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DiskStatus) GetUsedPercent() float64 {
@@ -5565,7 +5668,7 @@ type AccessSettings struct {
 
 func (x *AccessSettings) Reset() {
 	*x = AccessSettings{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5577,7 +5680,7 @@ func (x *AccessSettings) String() string {
 func (*AccessSettings) ProtoMessage() {}
 
 func (x *AccessSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5590,7 +5693,7 @@ func (x *AccessSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
 func (*AccessSettings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AccessSettings) GetLoopbackOnly() bool {
@@ -5662,7 +5765,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +5777,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,7 +5790,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ProxyName) GetName() string {
@@ -5732,7 +5835,7 @@ type AmbiguousName struct {
 
 func (x *AmbiguousName) Reset() {
 	*x = AmbiguousName{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5847,7 @@ func (x *AmbiguousName) String() string {
 func (*AmbiguousName) ProtoMessage() {}
 
 func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5860,7 @@ func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
 func (*AmbiguousName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AmbiguousName) GetName() string {
@@ -5799,7 +5902,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +5914,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +5927,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5852,7 +5955,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5864,7 +5967,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5877,7 +5980,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -5914,7 +6017,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +6029,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6042,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -5986,7 +6089,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5998,7 +6101,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6011,7 +6114,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Member) GetName() string {
@@ -6071,7 +6174,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6186,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6199,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 type NodeResponse struct {
@@ -6115,7 +6218,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,7 +6230,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6140,7 +6243,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6209,7 +6312,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6221,7 +6324,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6234,7 +6337,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6261,7 +6364,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6376,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6389,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6314,7 +6417,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6326,7 +6429,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6339,7 +6442,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6373,7 +6476,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6385,7 +6488,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6398,7 +6501,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6424,7 +6527,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6436,7 +6539,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6449,7 +6552,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6467,7 +6570,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6582,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6595,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 type BackupRequest struct {
@@ -6503,7 +6606,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6515,7 +6618,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6528,7 +6631,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 type BackupResponse struct {
@@ -6545,7 +6648,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +6660,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +6673,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6644,7 +6747,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6656,7 +6759,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6669,7 +6772,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6730,7 +6833,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +6845,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +6858,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6776,7 +6879,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6788,7 +6891,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6801,7 +6904,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -6898,7 +7001,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6910,7 +7013,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6923,7 +7026,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -7191,7 +7294,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7306,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7319,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7267,7 +7370,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7279,7 +7382,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7292,7 +7395,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7365,7 +7468,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7377,7 +7480,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7390,7 +7493,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7459,7 +7562,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7471,7 +7574,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7484,7 +7587,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Replica) GetName() string {
@@ -7617,7 +7720,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7629,7 +7732,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7642,7 +7745,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7671,7 +7774,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7683,7 +7786,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7696,7 +7799,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7724,7 +7827,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7736,7 +7839,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7749,7 +7852,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7779,7 +7882,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7791,7 +7894,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7804,7 +7907,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7862,7 +7965,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7874,7 +7977,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7887,7 +7990,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -7964,7 +8067,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7976,7 +8079,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7989,7 +8092,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8015,7 +8118,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8027,7 +8130,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8040,7 +8143,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8061,7 +8164,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8073,7 +8176,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8086,7 +8189,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8121,7 +8224,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +8236,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +8249,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8176,7 +8279,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8291,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8304,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8238,7 +8341,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8353,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8366,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8309,7 +8412,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8321,7 +8424,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8334,7 +8437,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8413,7 +8516,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8425,7 +8528,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8438,7 +8541,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8473,7 +8576,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8485,7 +8588,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8498,7 +8601,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8569,7 +8672,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8581,7 +8684,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8594,7 +8697,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8773,7 +8876,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8785,7 +8888,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8798,7 +8901,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8853,7 +8956,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8865,7 +8968,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8878,7 +8981,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -8905,7 +9008,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8917,7 +9020,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8930,7 +9033,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -8960,7 +9063,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8972,7 +9075,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8985,7 +9088,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9080,7 +9183,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9092,7 +9195,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9105,7 +9208,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9147,7 +9250,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9159,7 +9262,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9172,7 +9275,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9209,7 +9312,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9221,7 +9324,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9234,7 +9337,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Client) GetFunction() string {
@@ -9275,7 +9378,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9287,7 +9390,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9300,7 +9403,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9334,7 +9437,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9346,7 +9449,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9359,7 +9462,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9428,7 +9531,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9440,7 +9543,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9453,7 +9556,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9558,7 +9661,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9570,7 +9673,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9583,7 +9686,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -9614,7 +9717,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9626,7 +9729,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9639,7 +9742,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -9691,7 +9794,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9703,7 +9806,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9716,7 +9819,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9773,15 +9876,21 @@ type FunctionDemand struct {
 	// ready come first. An older node omits it.
 	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
 	// abandoned counts the awaiting calls whose process has ended. They do not count for working_replicas.
-	Abandoned     uint64 `protobuf:"varint,31,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
-	Stall         *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, if no call is due, or from an older node
+	Abandoned uint64 `protobuf:"varint,31,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Stall     *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, if no call is due, or from an older node
+	// The calls that wait for their ordering key or for the rate limit are part of waiting, and not of queued, because
+	// more replicas would not start them.
+	Blocked       uint64        `protobuf:"varint,41,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	RateLimited   uint64        `protobuf:"varint,42,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
+	RateLimit     string        `protobuf:"bytes,43,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`       // the limit that the leader applies, if any
+	BlockedKeys   []*BlockedKey `protobuf:"bytes,44,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"` // the few that matter most; only with with_trouble
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9793,7 +9902,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9806,7 +9915,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -9914,6 +10023,103 @@ func (x *FunctionDemand) GetStall() *Stall {
 	return nil
 }
 
+func (x *FunctionDemand) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *FunctionDemand) GetRateLimited() uint64 {
+	if x != nil {
+		return x.RateLimited
+	}
+	return 0
+}
+
+func (x *FunctionDemand) GetRateLimit() string {
+	if x != nil {
+		return x.RateLimit
+	}
+	return ""
+}
+
+func (x *FunctionDemand) GetBlockedKeys() []*BlockedKey {
+	if x != nil {
+		return x.BlockedKeys
+	}
+	return nil
+}
+
+// BlockedKey is an ordering key for which calls wait.
+type BlockedKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Holder        *Call                  `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	Blocked       uint64                 `protobuf:"varint,2,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Stuck         bool                   `protobuf:"varint,3,opt,name=stuck,proto3" json:"stuck,omitempty"`                                // the holder's retries take long
+	FillsWindow   bool                   `protobuf:"varint,4,opt,name=fills_window,json=fillsWindow,proto3" json:"fills_window,omitempty"` // the holder's subscription has so many blocked messages that all later ones wait
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockedKey) Reset() {
+	*x = BlockedKey{}
+	mi := &file_slimfaas_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockedKey) ProtoMessage() {}
+
+func (x *BlockedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
+func (*BlockedKey) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *BlockedKey) GetHolder() *Call {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+func (x *BlockedKey) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *BlockedKey) GetStuck() bool {
+	if x != nil {
+		return x.Stuck
+	}
+	return false
+}
+
+func (x *BlockedKey) GetFillsWindow() bool {
+	if x != nil {
+		return x.FillsWindow
+	}
+	return false
+}
+
 // Stall describes the time for which a function has had due calls without completing one, however short it is.
 type Stall struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -9927,7 +10133,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9939,7 +10145,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9952,7 +10158,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -9993,7 +10199,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10005,7 +10211,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10018,7 +10224,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -10039,7 +10245,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10051,7 +10257,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10064,7 +10270,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -10092,7 +10298,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10104,7 +10310,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10117,7 +10323,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10189,7 +10395,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10201,7 +10407,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10214,7 +10420,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -10254,7 +10460,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10266,7 +10472,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10279,7 +10485,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -10337,7 +10543,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10349,7 +10555,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10362,7 +10568,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -10403,7 +10609,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10415,7 +10621,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10428,7 +10634,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -10488,7 +10694,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10500,7 +10706,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10513,7 +10719,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -10572,7 +10778,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10584,7 +10790,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10597,7 +10803,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10635,7 +10841,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10647,7 +10853,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10660,7 +10866,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10719,7 +10925,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rSubmitRequest\x12!\n" +
 	"\x03ops\x18\x01 \x03(\v2\x0f.slimfaas.v1.OpR\x03ops\"A\n" +
 	"\x0eSubmitResponse\x12/\n" +
-	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\xbc\x06\n" +
+	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\xc9\a\n" +
 	"\x02Op\x12-\n" +
 	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptH\x00R\x06accept\x12=\n" +
 	"\faccept_frame\x18\x02 \x01(\v2\x18.slimfaas.v1.AcceptFrameH\x00R\vacceptFrame\x123\n" +
@@ -10737,8 +10943,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"dropUpload\x129\n" +
 	"\n" +
 	"write_data\x18\x14 \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\twriteData\x127\n" +
-	"\apublish\x18( \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\apublishB\x04\n" +
-	"\x02op\"\x8d\x02\n" +
+	"\apublish\x18( \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\apublish\x12C\n" +
+	"\x0eordered_accept\x18) \x01(\v2\x1a.slimfaas.v1.OrderedAcceptH\x00R\rorderedAccept\x12F\n" +
+	"\x0fordered_publish\x18* \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\x0eorderedPublishB\x04\n" +
+	"\x02op\"_\n" +
+	"\rOrderedAccept\x12+\n" +
+	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptR\x06accept\x12!\n" +
+	"\fordering_key\x18\x02 \x01(\x06R\vorderingKey\"\x8d\x02\n" +
 	"\bOpResult\x12%\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x14\n" +
@@ -10983,7 +11194,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\"%\n" +
 	"\rPurgeResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\xcd\x04\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x8f\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -11007,7 +11218,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\x11 \x01(\fR\n" +
 	"attributes\x12#\n" +
-	"\rlast_response\x18\x1e \x01(\tR\flastResponse\"q\n" +
+	"\rlast_response\x18\x1e \x01(\tR\flastResponse\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\x1f \x01(\fR\tblockedBy\x12!\n" +
+	"\fordering_key\x18  \x01(\tR\vorderingKey\"q\n" +
 	"\fFactsRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
@@ -11441,7 +11655,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\xd9\x03\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\xf1\x04\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -11460,7 +11674,18 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\x12)\n" +
 	"\x10working_replicas\x18\x1e \x03(\tR\x0fworkingReplicas\x12\x1c\n" +
 	"\tabandoned\x18\x1f \x01(\x04R\tabandoned\x12(\n" +
-	"\x05stall\x18( \x01(\v2\x12.slimfaas.v1.StallR\x05stall\"\x8b\x01\n" +
+	"\x05stall\x18( \x01(\v2\x12.slimfaas.v1.StallR\x05stall\x12\x18\n" +
+	"\ablocked\x18) \x01(\x04R\ablocked\x12!\n" +
+	"\frate_limited\x18* \x01(\x04R\vrateLimited\x12\x1d\n" +
+	"\n" +
+	"rate_limit\x18+ \x01(\tR\trateLimit\x12:\n" +
+	"\fblocked_keys\x18, \x03(\v2\x17.slimfaas.v1.BlockedKeyR\vblockedKeys\"\x8a\x01\n" +
+	"\n" +
+	"BlockedKey\x12)\n" +
+	"\x06holder\x18\x01 \x01(\v2\x11.slimfaas.v1.CallR\x06holder\x12\x18\n" +
+	"\ablocked\x18\x02 \x01(\x04R\ablocked\x12\x14\n" +
+	"\x05stuck\x18\x03 \x01(\bR\x05stuck\x12!\n" +
+	"\ffills_window\x18\x04 \x01(\bR\vfillsWindow\"\x8b\x01\n" +
 	"\x05Stall\x12\x1f\n" +
 	"\vduration_ms\x18\x01 \x01(\x04R\n" +
 	"durationMs\x12\x14\n" +
@@ -11642,7 +11867,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11659,326 +11884,333 @@ var file_slimfaas_proto_goTypes = []any{
 	(*SubmitRequest)(nil),        // 12: slimfaas.v1.SubmitRequest
 	(*SubmitResponse)(nil),       // 13: slimfaas.v1.SubmitResponse
 	(*Op)(nil),                   // 14: slimfaas.v1.Op
-	(*OpResult)(nil),             // 15: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 16: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 17: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 18: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 19: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 20: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 21: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 22: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 23: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 24: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 25: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 26: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 27: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 28: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 29: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 30: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 31: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 32: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 33: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 34: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 35: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 36: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 37: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 38: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 39: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 40: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 41: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 42: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 43: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 44: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 45: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 46: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 47: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 48: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 49: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 50: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 51: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 52: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 53: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 54: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 55: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 56: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 57: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 58: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 59: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 60: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 61: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 62: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 63: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 64: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 65: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 66: slimfaas.v1.FactsRequest
-	(*NameUsage)(nil),            // 67: slimfaas.v1.NameUsage
-	(*FactsResponse)(nil),        // 68: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 69: slimfaas.v1.Session
-	(*Lock)(nil),                 // 70: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 71: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 72: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 73: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 74: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 75: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 76: slimfaas.v1.ProcessStatus
-	(*CertificateStatus)(nil),    // 77: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 78: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 79: slimfaas.v1.AccessSettings
-	(*ProxyName)(nil),            // 80: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 81: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 82: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 83: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 84: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 85: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 86: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 87: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 88: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 89: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 90: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 91: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 92: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 93: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 94: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 95: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 96: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 97: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 98: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 99: slimfaas.v1.FunctionRecord
-	(*OperatorStop)(nil),         // 100: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 101: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 102: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 103: slimfaas.v1.Replica
-	(*Identity)(nil),             // 104: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 105: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 106: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 107: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 108: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 109: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 110: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 111: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 112: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 113: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 114: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 115: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 116: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 117: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 118: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 119: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 120: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 121: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 122: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 123: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 124: slimfaas.v1.Attempts
-	(*Client)(nil),               // 125: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 126: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 127: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 128: slimfaas.v1.DemandReport
-	(*UnreadStream)(nil),         // 129: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 130: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 131: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 132: slimfaas.v1.FunctionDemand
-	(*Stall)(nil),                // 133: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 134: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 135: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 136: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 137: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 138: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 139: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 140: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 141: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 142: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 143: slimfaas.v1.EventResult
-	nil,                          // 144: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 145: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 146: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 147: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 148: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 149: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 150: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 151: slimfaas.v1.ReadFileRequest
+	(*OrderedAccept)(nil),        // 15: slimfaas.v1.OrderedAccept
+	(*OpResult)(nil),             // 16: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 17: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 18: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 19: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 20: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 21: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 22: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 23: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 24: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 25: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 26: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 27: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 28: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 29: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 30: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 31: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 32: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 33: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 34: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 35: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 36: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 37: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 38: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 39: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 40: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 41: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 42: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 43: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 44: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 45: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 46: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 47: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 48: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 49: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 50: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 51: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 52: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 53: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 54: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 55: slimfaas.v1.GetResultResponse
+	(*ListCallsRequest)(nil),     // 56: slimfaas.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),    // 57: slimfaas.v1.ListCallsResponse
+	(*CancelCallsRequest)(nil),   // 58: slimfaas.v1.CancelCallsRequest
+	(*CancelCallsResponse)(nil),  // 59: slimfaas.v1.CancelCallsResponse
+	(*ListDeadRequest)(nil),      // 60: slimfaas.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),     // 61: slimfaas.v1.ListDeadResponse
+	(*RedriveRequest)(nil),       // 62: slimfaas.v1.RedriveRequest
+	(*RedriveResponse)(nil),      // 63: slimfaas.v1.RedriveResponse
+	(*PurgeRequest)(nil),         // 64: slimfaas.v1.PurgeRequest
+	(*PurgeResponse)(nil),        // 65: slimfaas.v1.PurgeResponse
+	(*Call)(nil),                 // 66: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 67: slimfaas.v1.FactsRequest
+	(*NameUsage)(nil),            // 68: slimfaas.v1.NameUsage
+	(*FactsResponse)(nil),        // 69: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 70: slimfaas.v1.Session
+	(*Lock)(nil),                 // 71: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 72: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 73: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 74: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 75: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 76: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 77: slimfaas.v1.ProcessStatus
+	(*CertificateStatus)(nil),    // 78: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 79: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 80: slimfaas.v1.AccessSettings
+	(*ProxyName)(nil),            // 81: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 82: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 83: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 84: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 85: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 86: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 87: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 88: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 89: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 90: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 91: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 92: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 93: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 94: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 95: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 96: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 97: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 98: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 99: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 100: slimfaas.v1.FunctionRecord
+	(*OperatorStop)(nil),         // 101: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 102: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 103: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 104: slimfaas.v1.Replica
+	(*Identity)(nil),             // 105: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 106: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 107: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 108: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 109: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 110: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 111: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 112: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 113: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 114: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 115: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 116: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 117: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 118: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 119: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 120: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 121: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 122: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 123: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 124: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 125: slimfaas.v1.Attempts
+	(*Client)(nil),               // 126: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 127: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 128: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 129: slimfaas.v1.DemandReport
+	(*UnreadStream)(nil),         // 130: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 131: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 132: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 133: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 134: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 135: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 136: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 137: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 138: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 139: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 140: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 141: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 142: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 143: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 144: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 145: slimfaas.v1.EventResult
+	nil,                          // 146: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 147: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 148: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 149: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 150: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 151: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 152: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 153: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	15,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	16,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	19,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	20,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	21,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	22,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	23,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	24,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	25,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	26,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	28,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	17,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	18,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	146, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	147, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
-	0,   // 16: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	38,  // 17: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	148, // 18: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
-	1,   // 19: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
-	2,   // 20: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
-	2,   // 21: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
-	3,   // 22: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	27,  // 23: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
-	0,   // 24: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	33,  // 25: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	34,  // 26: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	43,  // 27: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	36,  // 28: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	46,  // 29: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	37,  // 30: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	38,  // 31: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	41,  // 32: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	42,  // 33: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	44,  // 34: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	45,  // 35: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	11,  // 36: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	49,  // 37: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	34,  // 38: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	35,  // 39: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	46,  // 40: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	35,  // 41: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
-	4,   // 42: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
-	0,   // 43: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	47,  // 44: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	48,  // 45: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	50,  // 46: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	65,  // 47: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	65,  // 48: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
-	5,   // 49: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	65,  // 50: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
-	0,   // 51: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
-	5,   // 52: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
-	0,   // 53: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
-	0,   // 54: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	65,  // 55: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
-	5,   // 56: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	69,  // 57: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	70,  // 58: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	71,  // 59: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	72,  // 60: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	144, // 61: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
-	3,   // 62: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	85,  // 63: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	76,  // 64: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	77,  // 65: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	78,  // 66: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	79,  // 67: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	82,  // 68: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	84,  // 69: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	102, // 70: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	125, // 71: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	80,  // 72: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	83,  // 73: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	75,  // 74: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	85,  // 75: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	96,  // 76: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	97,  // 77: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	98,  // 78: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	103, // 79: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	81,  // 80: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	7,   // 81: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	101, // 82: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	104, // 83: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	102, // 84: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	100, // 85: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 86: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	107, // 87: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	107, // 88: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	106, // 89: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 90: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 91: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	104, // 92: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	105, // 93: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 94: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	145, // 95: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	98,  // 96: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	109, // 97: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	98,  // 98: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	108, // 99: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	99,  // 100: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	103, // 101: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	99,  // 102: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	98,  // 103: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	118, // 104: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	116, // 105: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	117, // 106: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	117, // 107: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	127, // 108: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	126, // 109: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	126, // 110: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	120, // 111: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	119, // 112: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	122, // 113: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	76,  // 114: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	125, // 115: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	98,  // 116: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	132, // 117: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	85,  // 118: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	131, // 119: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	149, // 120: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	130, // 121: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	129, // 122: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	133, // 123: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	137, // 124: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	76,  // 125: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	150, // 126: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	141, // 127: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	143, // 128: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	67,  // 129: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	12,  // 130: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	31,  // 131: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	29,  // 132: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	51,  // 133: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	53,  // 134: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	59,  // 135: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	61,  // 136: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	63,  // 137: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	55,  // 138: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	57,  // 139: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	66,  // 140: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	73,  // 141: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	74,  // 142: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	39,  // 143: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	146, // 144: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	151, // 145: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	110, // 146: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	86,  // 147: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	88,  // 148: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	89,  // 149: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	90,  // 150: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	92,  // 151: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	94,  // 152: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 153: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	32,  // 154: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	30,  // 155: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	52,  // 156: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	54,  // 157: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	60,  // 158: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	62,  // 159: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	64,  // 160: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	56,  // 161: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	58,  // 162: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	68,  // 163: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	128, // 164: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	75,  // 165: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	40,  // 166: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	148, // 167: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	40,  // 168: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	111, // 169: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	87,  // 170: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	91,  // 171: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 172: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 173: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	93,  // 174: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	95,  // 175: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	153, // [153:176] is the sub-list for method output_type
-	130, // [130:153] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	16,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	17,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	20,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	21,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	22,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	23,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	24,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	25,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	26,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	27,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	29,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	18,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	19,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	148, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	149, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	15,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
+	149, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	17,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
+	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
+	39,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	150, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	1,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
+	2,   // 23: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
+	2,   // 24: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
+	3,   // 25: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
+	28,  // 26: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	0,   // 27: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
+	34,  // 28: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	35,  // 29: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	44,  // 30: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	37,  // 31: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	47,  // 32: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	38,  // 33: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	39,  // 34: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	42,  // 35: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	43,  // 36: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	45,  // 37: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	46,  // 38: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	11,  // 39: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	50,  // 40: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	35,  // 41: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	36,  // 42: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	47,  // 43: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	36,  // 44: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	4,   // 45: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
+	0,   // 46: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
+	48,  // 47: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	49,  // 48: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	51,  // 49: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	66,  // 50: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	66,  // 51: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	5,   // 52: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
+	66,  // 53: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	0,   // 54: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
+	5,   // 55: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
+	0,   // 56: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
+	0,   // 57: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
+	66,  // 58: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	5,   // 59: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
+	70,  // 60: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	71,  // 61: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	72,  // 62: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	73,  // 63: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	146, // 64: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	3,   // 65: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	86,  // 66: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	77,  // 67: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	78,  // 68: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	79,  // 69: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	80,  // 70: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	83,  // 71: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	85,  // 72: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	103, // 73: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	126, // 74: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	81,  // 75: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	84,  // 76: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	76,  // 77: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	86,  // 78: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	97,  // 79: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	98,  // 80: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	99,  // 81: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	104, // 82: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	82,  // 83: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	7,   // 84: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	102, // 85: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	105, // 86: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	103, // 87: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	101, // 88: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 89: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	108, // 90: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	108, // 91: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	107, // 92: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 93: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 94: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	105, // 95: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	106, // 96: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 97: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	147, // 98: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	99,  // 99: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	110, // 100: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	99,  // 101: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	109, // 102: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	100, // 103: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	104, // 104: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	100, // 105: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	99,  // 106: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	119, // 107: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	117, // 108: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	118, // 109: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	118, // 110: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	128, // 111: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	127, // 112: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	127, // 113: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	121, // 114: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	120, // 115: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	123, // 116: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	77,  // 117: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	126, // 118: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	99,  // 119: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	133, // 120: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	86,  // 121: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	132, // 122: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	151, // 123: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	131, // 124: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	130, // 125: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	135, // 126: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	134, // 127: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	66,  // 128: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	139, // 129: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	77,  // 130: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	152, // 131: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	143, // 132: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	145, // 133: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	68,  // 134: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	12,  // 135: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	32,  // 136: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	30,  // 137: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	52,  // 138: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	54,  // 139: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 140: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	62,  // 141: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	64,  // 142: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	56,  // 143: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	58,  // 144: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	67,  // 145: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	74,  // 146: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	75,  // 147: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	40,  // 148: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	148, // 149: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	153, // 150: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	111, // 151: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	87,  // 152: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	89,  // 153: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	90,  // 154: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	91,  // 155: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	93,  // 156: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	95,  // 157: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 158: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	33,  // 159: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	31,  // 160: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	53,  // 161: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	55,  // 162: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	61,  // 163: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	63,  // 164: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	65,  // 165: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	57,  // 166: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	59,  // 167: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	69,  // 168: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	129, // 169: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	76,  // 170: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	41,  // 171: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	150, // 172: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	41,  // 173: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	112, // 174: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	88,  // 175: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	92,  // 176: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	92,  // 177: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	92,  // 178: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	94,  // 179: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	96,  // 180: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	158, // [158:181] is the sub-list for method output_type
+	135, // [135:158] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12004,15 +12236,17 @@ func file_slimfaas_proto_init() {
 		(*Op_DropUpload)(nil),
 		(*Op_WriteData)(nil),
 		(*Op_Publish)(nil),
+		(*Op_OrderedAccept)(nil),
+		(*Op_OrderedPublish)(nil),
 	}
-	file_slimfaas_proto_msgTypes[20].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[21].OneofWrappers = []any{
 		(*DeliverUp_Hello)(nil),
 		(*DeliverUp_Capacity)(nil),
 		(*DeliverUp_Result)(nil),
 		(*DeliverUp_Heartbeat)(nil),
 		(*DeliverUp_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[21].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[22].OneofWrappers = []any{
 		(*DeliverDown_Welcome)(nil),
 		(*DeliverDown_Grant)(nil),
 		(*DeliverDown_GrantFrame)(nil),
@@ -12022,21 +12256,21 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[84].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[85].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[89].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[125].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[126].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[90].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[127].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[128].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   135,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -217,6 +217,7 @@ type PublishMessage struct {
 	// key is a SHA-256 of the Idempotency-Key, the request and its audience. If it is set, the detail of a successful
 	// result is one of the PublishKey constants, or empty if a queue node is too old to store keys.
 	Key           []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
+	OrderingKey   uint64 `protobuf:"fixed64,10,opt,name=ordering_key,json=orderingKey,proto3" json:"ordering_key,omitempty"` // as in OrderedAccept, or 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +313,13 @@ func (x *PublishMessage) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *PublishMessage) GetOrderingKey() uint64 {
+	if x != nil {
+		return x.OrderingKey
+	}
+	return 0
 }
 
 // StreamRequest is a request that the edge has parsed. Caller input is bytes, because it may not be UTF-8.
@@ -464,7 +472,7 @@ const file_streamapi_proto_rawDesc = "" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\x18\n" +
 	"\atrusted\x18\x05 \x01(\bR\atrusted\x123\n" +
 	"\x15public_administration\x18\x06 \x01(\bR\x14publicAdministration\x12%\n" +
-	"\x0ecreates_public\x18\a \x01(\bR\rcreatesPublic\"\x83\x02\n" +
+	"\x0ecreates_public\x18\a \x01(\bR\rcreatesPublic\"\xa6\x02\n" +
 	"\x0ePublishMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -474,7 +482,9 @@ const file_streamapi_proto_rawDesc = "" +
 	"\bbody_sum\x18\x06 \x01(\aR\abodySum\x121\n" +
 	"\x06caller\x18\a \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\x12\x1c\n" +
 	"\tanonymous\x18\b \x01(\bR\tanonymous\x12\x10\n" +
-	"\x03key\x18\t \x01(\fR\x03key\"\xd8\x01\n" +
+	"\x03key\x18\t \x01(\fR\x03key\x12!\n" +
+	"\fordering_key\x18\n" +
+	" \x01(\x06R\vorderingKey\"\xd8\x01\n" +
 	"\rStreamRequest\x12:\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1c.slimfaas.v1.StreamOperationR\toperation\x121\n" +
 	"\x06caller\x18\x02 \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\x12\x16\n" +

@@ -269,7 +269,8 @@ type StreamAppend struct {
 	AnonymousPercent uint32 `protobuf:"varint,10,opt,name=anonymous_percent,json=anonymousPercent,proto3" json:"anonymous_percent,omitempty"`
 	Key              []byte `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"` // as in PublishMessage
 	KeyTtlMs         int64  `protobuf:"varint,12,opt,name=key_ttl_ms,json=keyTtlMs,proto3" json:"key_ttl_ms,omitempty"`
-	MaxKeys          uint64 `protobuf:"varint,13,opt,name=max_keys,json=maxKeys,proto3" json:"max_keys,omitempty"` // of all streams together; 0 means no limit
+	MaxKeys          uint64 `protobuf:"varint,13,opt,name=max_keys,json=maxKeys,proto3" json:"max_keys,omitempty"`              // of all streams together; 0 means no limit
+	OrderingKey      uint64 `protobuf:"fixed64,14,opt,name=ordering_key,json=orderingKey,proto3" json:"ordering_key,omitempty"` // as in PublishMessage; needs version 3
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -391,6 +392,13 @@ func (x *StreamAppend) GetKeyTtlMs() int64 {
 func (x *StreamAppend) GetMaxKeys() uint64 {
 	if x != nil {
 		return x.MaxKeys
+	}
+	return 0
+}
+
+func (x *StreamAppend) GetOrderingKey() uint64 {
+	if x != nil {
+		return x.OrderingKey
 	}
 	return 0
 }
@@ -935,7 +943,7 @@ const file_streams_proto_rawDesc = "" +
 	"\x04skip\x18\r \x01(\x04H\x00R\x04skip\x12\x18\n" +
 	"\aversion\x18\x0e \x01(\rR\aversion\x12%\n" +
 	"\x0esequence_floor\x18\x0f \x01(\x04R\rsequenceFloorB\t\n" +
-	"\acommand\"\x8b\x03\n" +
+	"\acommand\"\xae\x03\n" +
 	"\fStreamAppend\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1b\n" +
 	"\tbody_size\x18\x02 \x01(\x04R\bbodySize\x12\x14\n" +
@@ -951,7 +959,8 @@ const file_streams_proto_rawDesc = "" +
 	"\x03key\x18\v \x01(\fR\x03key\x12\x1c\n" +
 	"\n" +
 	"key_ttl_ms\x18\f \x01(\x03R\bkeyTtlMs\x12\x19\n" +
-	"\bmax_keys\x18\r \x01(\x04R\amaxKeysB\v\n" +
+	"\bmax_keys\x18\r \x01(\x04R\amaxKeys\x12!\n" +
+	"\fordering_key\x18\x0e \x01(\x06R\vorderingKeyB\v\n" +
 	"\t_audience\"\xfc\x01\n" +
 	"\x0fStreamSubscribe\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
