@@ -43,16 +43,23 @@ func (r *release) writeNotes(ctx context.Context) error {
 		"\n\n## Commits since "+previousRelease+"\n\n"+commits)
 }
 
-// latestChanges returns the newest "Since COMMIT" section of the upgrade guide, and that commit.
+// stepsHeader begins the upgrade guide's table of steps, whose rows are ordered from the newest version to the oldest.
+const stepsHeader = "| Coming from | What affects you | What to do |\n|---|---|---|\n"
+
+// latestChanges returns the newest version in the upgrade guide's table of steps, and a table of that version's rows.
 func latestChanges(upgradeGuide string) (previousRelease, changes string, err error) {
-	_, rest, found := strings.Cut(upgradeGuide, "\n### Since ")
-	previousRelease, rest, _ = strings.Cut(rest, "\n")
+	_, rows, _ := strings.Cut(upgradeGuide, stepsHeader)
+	firstCell, _, found := strings.Cut(rows, " | ")
 	if !found {
-		return "", "", errors.New("docs/operations/upgrade.md has no section that begins with `### Since COMMIT`")
+		return "", "", errors.New("docs/operations/upgrade.md has no table that begins with:\n" + stepsHeader)
 	}
-	changes, _, _ = strings.Cut(rest, "\n### ")
-	changes, _, _ = strings.Cut(changes, "\n## ")
-	return previousRelease, strings.TrimSpace(changes), nil
+	var table strings.Builder
+	for row := range strings.Lines(rows) {
+		if strings.HasPrefix(row, firstCell+" | ") {
+			table.WriteString(row)
+		}
+	}
+	return strings.Trim(firstCell, "|` "), stepsHeader + strings.TrimSpace(table.String()), nil
 }
 
 // relativeLink matches a Markdown link to another file of the repository.

@@ -172,15 +172,23 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	}
 }
 
-func TestReleaseNotesUseNewestUpgradeGuideSection(t *testing.T) {
-	since, changes, err := latestChanges("# Upgrade\n\n## Other\n\n### Since abc\n\n" +
-		"See [this](../overview.svg), [that](#there) and [them](https://example.com/).\n\n" +
-		"#### Part\n\n[Sibling](queue.md#clocks)\n\n### Since older\n\nOld.\n")
+func TestReleaseNotesUseNewestUpgradeSteps(t *testing.T) {
+	guide, err := os.ReadFile("../../docs/operations/upgrade.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := latestChanges(string(guide)); err != nil {
+		t.Error(err)
+	}
+	since, changes, err := latestChanges("# Upgrade\n\n| `abc` | Another table |\n\n" + stepsHeader +
+		"| `abc` | [this](../overview.svg) | [that](#there) |\n" +
+		"| `abc` | [them](https://example.com/) | [Sibling](queue.md#clocks) |\n| `older` | Old | Old |\n")
 	if err != nil || since != "abc" {
 		t.Errorf("since %q, %v", since, err)
 	}
-	want := "See [this](https://h/docs/overview.svg), [that](https://h/docs/operations/upgrade.md#there) and " +
-		"[them](https://example.com/).\n\n#### Part\n\n[Sibling](https://h/docs/operations/queue.md#clocks)"
+	want := stepsHeader +
+		"| `abc` | [this](https://h/docs/overview.svg) | [that](https://h/docs/operations/upgrade.md#there) |\n" +
+		"| `abc` | [them](https://example.com/) | [Sibling](https://h/docs/operations/queue.md#clocks) |"
 	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

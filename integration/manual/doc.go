@@ -9,7 +9,7 @@
 //	```yaml other      The block is for another program, and only has to be well-formed.
 //
 // Other blocks, such as sh and text, are not run. A page that contains <!-- files: PATH --> starts with the
-// first version of each file of the page at that relative path.
+// files of the directory at that relative path. If PATH is a page, it starts with the first version of each file.
 //
 // In the expected output, "…" matches any text, and a line with only "…" matches any lines. Durations, times,
 // dates and IDs match others of their kind, and spacing is ignored.

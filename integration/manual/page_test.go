@@ -54,7 +54,7 @@ var (
 	sharedFilesPattern = regexp.MustCompile(`^<!-- files: (\S+) -->$`)
 )
 
-// readBlocks returns the code blocks of a page, including the files that it takes from another page.
+// readBlocks returns the code blocks of a page, including the files that it takes from elsewhere.
 func readBlocks(t *testing.T, page string) []block {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(repositoryRoot, page))
@@ -76,13 +76,38 @@ func readBlocks(t *testing.T, page string) []block {
 		case inBlock:
 			blocks[len(blocks)-1].text += strings.TrimPrefix(line, indent) + "\n"
 		case shared != nil:
-			for _, b := range readBlocks(t, filepath.Join(filepath.Dir(page), shared[1])) {
+			for _, b := range readSharedFiles(t, filepath.Join(filepath.Dir(page), shared[1])) {
 				isKnown := slices.ContainsFunc(blocks, func(other block) bool { return other.fileName() == b.fileName() })
 				if b.fileName() != "" && !isKnown {
 					blocks = append(blocks, b)
 				}
 			}
 		}
+	}
+	return blocks
+}
+
+// readSharedFiles returns the blocks of a page, or the files of an example's directory as blocks.
+func readSharedFiles(t *testing.T, path string) []block {
+	t.Helper()
+	if strings.HasSuffix(path, ".md") {
+		return readBlocks(t, path)
+	}
+	entries, err := os.ReadDir(filepath.Join(repositoryRoot, path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var blocks []block
+	for _, entry := range entries {
+		content, err := os.ReadFile(filepath.Join(repositoryRoot, path, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		blocks = append(blocks, block{
+			language: strings.TrimPrefix(filepath.Ext(entry.Name()), "."),
+			options:  []string{"file=" + entry.Name()},
+			text:     string(content),
+		})
 	}
 	return blocks
 }

@@ -194,7 +194,7 @@ var allowances = []allowance{
 		protection: "capacity", outcomes: `(200|101) complete, 503 complete`,
 	},
 	{
-		difference: "HTTP/2 streams that nobody reads get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](../guides/sync-calls.md#limit-stalled-http2-streams).",
+		difference: "HTTP/2 streams that nobody reads get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](limits.md#stalled-http2-streams).",
 		reason:     "Each holds up to 512 KiB of the edge's memory.",
 		protection: "stalled streams", outcomes: `\w+ cut, OK complete|OK complete, \w+ cut`,
 	},

@@ -167,7 +167,7 @@ type Async struct {
 	EventConcurrency   int   `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Maximum concurrent requests to subscribers for one event."`
 	// MaxManualReplicas caps the replica count that an operator may request for a function without its own
 	// maximum.
-	MaxManualReplicas int `env:"SCALE_MAX" envDefault:"64" doc:"Maximum replica count that PUT /scale accepts for a function without ReplicaMax. 0 means no limit (used on Kubernetes)."`
+	MaxManualReplicas int `env:"SCALE_MAX" envDefault:"64" doc:"Maximum replica count that PUT /scale accepts for a function without ReplicaMax. 0 means no limit. The Kubernetes manifests set 1000."`
 }
 
 // Data holds the settings for the /data routes.

@@ -13,7 +13,7 @@ import (
 // Kind identifies a type of issue. The values appear as metric labels, so they must not change.
 type Kind string
 
-// The kinds of issue. docs/operations/monitoring.md describes when each is raised and cleared.
+// The kinds of issue. docs/reference/diagnostics.md describes when each is raised and cleared.
 const (
 	FunctionTableNotSynced Kind = "no-table"
 	NoQueueLeader          Kind = "no-leader"

@@ -322,6 +322,7 @@ func openKubernetesPage(t *testing.T) *docPage {
 	p := openDocPage(t, "docs/operations/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
 		"registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
 	p.addBlocks(readRepoFile(t, "docs/operations/kubernetes-maintenance.md"))
+	p.addBlocks(readRepoFile(t, "docs/operations/uninstall.md"))
 	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
 	return p
 }

@@ -24,6 +24,7 @@ import (
 const (
 	kubernetesPage  = "docs/operations/kubernetes.md"
 	maintenancePage = "docs/operations/kubernetes-maintenance.md"
+	uninstallPage   = "docs/operations/uninstall.md"
 	operationsPage  = "docs/operations/queue.md"
 	kubectlSystem   = "kubectl -n slimfaas-system "
 	queueStatusCmd  = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
@@ -125,7 +126,7 @@ func TestHelmInProduction(t *testing.T) {
 	}
 
 	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
-	op.runDocBlock(maintenancePage, "helm uninstall")
+	op.runDocBlock(uninstallPage, "helm uninstall")
 	op.waitForOutput(
 		kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
 	op.waitForOutput(kubectlSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")

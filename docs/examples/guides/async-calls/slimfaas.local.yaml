@@ -1,0 +1,3 @@
+functions:
+  shop:
+    command: node server.js

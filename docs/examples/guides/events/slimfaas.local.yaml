@@ -1,0 +1,6 @@
+functions:
+  shop:
+    command: node server.js
+    annotations:
+      SlimFaas/SubscribeEvents: price-changed
+      SlimFaas/EventsWake: "true"

@@ -1,0 +1,4 @@
+functions:
+  shop:
+    command: node server.js
+    health: {path: /ready}

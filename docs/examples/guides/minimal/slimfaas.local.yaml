@@ -1,0 +1,3 @@
+functions:
+  shop:
+    command: slimfaas files .

@@ -1,0 +1,3 @@
+require("http").createServer((req, res) => {
+  res.end(`host=${req.headers.host} path=${req.url}\n`);
+}).listen(process.env.PORT);

@@ -1,0 +1,6 @@
+functions:
+  shop:
+    command: node server.js
+    annotations:
+      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 2s
+      SlimFaas/NoWakeUserAgents: "UptimeRobot=200,Uptime-Kuma=200,AhrefsBot"
