@@ -42,12 +42,6 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 			c.ExposedPorts, c.Labels["SlimFaas/ReplicasAtStart"] = map[string]struct{}{"8080/tcp": {}}, "2"
 		}), http.StatusOK},
 		{"elsewhere", "networks: [slimfaas]", func(c *containerSpec) { c.HostConfig.NetworkMode = "bridge" }, 0},
-		{"one", `app: \"twice-2\"`, func(c *containerSpec) {
-			c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "one"
-		}, http.StatusOK},
-		{"other", `app: \"twice-2\"`, func(c *containerSpec) {
-			c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "other"
-		}, http.StatusOK},
 	}
 	for _, c := range cases {
 		s.createFunction(t, c.name, c.editSpec)
@@ -56,9 +50,6 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			function := c.name
-			if c.name == "one" || c.name == "other" {
-				function = "twice"
-			}
 			waitUntilDiscovered(t, function)
 			sendIgnoringError(http.MethodPost, edgeURL+"/wake-function/"+function, "")
 			if c.wantStatus != 0 {

@@ -58,6 +58,7 @@ func (s *stack) exerciseHosts() {
 	s.expect(409, "DELETE /hosts/wiki.test")
 	s.cluster.Stop(syscall.SIGTERM)
 	start("blog", "Vanished")
+	s.expect(200, "DELETE /names/wiki")
 	s.expect(200, "GET /hosts")
 	s.expect(200, "DELETE /hosts/wiki.test")
 	s.expect(404, "DELETE /hosts/wiki.test")

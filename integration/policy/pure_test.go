@@ -16,7 +16,7 @@ var purePackages = []string{
 	"edge/internal/route/...", "edge/internal/worker/protocol",
 	"queue/internal/dispatch/slots", "queue/internal/fsm/...", "queue/internal/priority", "queue/internal/raftcmd",
 	"queue/internal/raftnode/admission",
-	"scaler/internal/decide/...", "scaler/internal/dockeragent/plan",
+	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
 	"shared/internal/spelling", "shared/typed",
 }

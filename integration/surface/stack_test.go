@@ -296,6 +296,7 @@ func (s *stack) probeRoutes() {
 	}
 	s.waitAndProbe("/explain/patient", `"Waiting":1`)
 	s.waitAndProbe("/job/report/"+runID+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.probe(http.MethodDelete, "/names/unknown", nil, "")
 	s.probe(http.MethodGet, "/hosts", nil, "")
 	s.probe(http.MethodDelete, "/hosts/unknown.example", nil, "")
 	s.probe(http.MethodGet, "/workers", nil, "")

@@ -37,7 +37,7 @@ func New(name, short string, connect Connect) *cobra.Command {
 		cs.restartCommand(), cs.pauseCommand(), cs.resumeCommand(), cs.wakeAllCommand(),
 		cs.callCommand(), cs.publishCommand(), cs.streamsCommand(),
 		cs.callsNoun(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsNoun(), cs.workersCommand(), cs.dataCommand(),
-		cs.hostsCommand(),
+		cs.hostsCommand(), cs.namesCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
 		cs.logsCommand(), cs.clusterCommand(), cs.doctorCommand(),
 	)

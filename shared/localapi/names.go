@@ -1,6 +1,7 @@
 package localapi
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -10,7 +11,8 @@ import (
 type Names interface {
 	// SettleClaim grants or denies a function's claim to a short name. It does nothing if there is no such claim.
 	SettleClaim(claim wire.LocalClaim)
-	// ReleaseName takes a short name from its owner, and returns the project that has it now, if any.
+	// ReleaseName takes a short name from its owner, and returns the project that has it now, if any. The error is
+	// ErrUnknownFunction if no project owns the name.
 	ReleaseName(request wire.LocalRelease) (project string, err error)
 	// Vanished lists the functions that were recently removed while they were asleep.
 	Vanished() []wire.LocalVanished
@@ -28,6 +30,10 @@ func (s *Server) registerNameRoutes(mux *http.ServeMux, names Names) {
 			return
 		}
 		project, err := names.ReleaseName(request)
+		if errors.Is(err, ErrUnknownFunction) {
+			writeJSON(w, http.StatusNotFound, wire.LocalScaled{Error: err.Error()})
+			return
+		}
 		if err != nil {
 			writeJSON(w, http.StatusConflict, wire.LocalScaled{Error: err.Error()})
 			return

@@ -119,7 +119,7 @@ var rows = []row{
 	{title: "Use the operator routes", requests: "/async-calls, /async-calls/a/details, /explain/shop, /explain/job/a, " +
 		"/logs/shop, /job/a/b/logs, /scale/shop, /restart/shop, /pause/shop, /keep-awake, /cluster, /dead-letters, " +
 		"/dead-letters/shop, /activity/shop, /workers, /workers/a, /history, /savings, /debug/a, /live, /data, " +
-		"/hosts, /hosts/a"},
+		"/hosts, /hosts/a, /names/a"},
 }
 
 const legend = `

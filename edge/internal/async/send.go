@@ -40,6 +40,19 @@ func attemptTimeout(grant *wire.Grant) time.Duration {
 	return time.Duration(min(grant.GetDeadlineMs(), uint64(24*time.Hour/time.Millisecond))) * time.Millisecond
 }
 
+// prepareRequest adapts a stored request to the function that is about to get it, or returns why it must not.
+func prepareRequest(request *wire.StoredRequest, f *replica.Function) (refusal string) {
+	// A name can have another owner than its calls, as after a backup was restored on a new machine.
+	if f.IsOfOtherProject(request.GetProject()) {
+		return "the call is for the project " + request.GetProject() + ", but its function's name now belongs to " +
+			f.Record().GetProject()
+	}
+	if !message.PrepareStreamMessage(request, f.Record(), f.Spec()) {
+		return "an external caller published the message, and the function is no longer public for it"
+	}
+	return ""
+}
+
 // runAttempt sends the call to its replica and returns the result. If responseMemory is not nil, the result
 // includes the function's response, whose size is added to that reservation.
 func (d *Deliverer) runAttempt(
@@ -62,9 +75,8 @@ func (d *Deliverer) runAttempt(
 		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", grant.GetFunction(), "err", err)
 		return noResponseResult(a, "the stored request cannot be read")
 	}
-	if !message.PrepareStreamMessage(&request, lease.Function.Record(), lease.Function.Spec()) {
-		result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED,
-			"not sent: an external caller published the message, and the function is no longer public for it")
+	if refusal := prepareRequest(&request, lease.Function); refusal != "" {
+		result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "not sent: "+refusal)
 		result.Status = http.StatusForbidden
 		result.Refused = true
 		return result

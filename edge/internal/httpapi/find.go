@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// FindFunction looks up a function by its exact name, then as name.namespace, and then as a short name in
+// FindFunction looks up a function by its exact name, then as name.namespace or an alias, and then as a short name in
 // SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively.
 func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
@@ -22,6 +22,9 @@ func (a *API) FindFunction(name string) (*replica.Function, bool) {
 		if ok && f.Record().GetNamespace() == name[dot+1:] {
 			return f, true
 		}
+	}
+	if f, ok := a.Functions.GetByAlias(name); ok {
+		return f, true
 	}
 	return a.Functions.GetInOwnNamespace(name)
 }

@@ -42,6 +42,7 @@ type Set struct {
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
+	aliases          sync.Map                          // alias → *Function; read without a lock
 	hostIndex        atomic.Pointer[func() *hostTable] // builds the table on first use; nil or nil result: no host names
 	addressOwners    sync.Map                          // netip.Addr → []addressOwner; read without a lock
 	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
@@ -85,6 +86,10 @@ func (s *Set) All() []*Function {
 // Apply updates the set with a record. Records must arrive in the order in which they were published. spec is
 // the record's decoded specification, or nil for a deletion.
 func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
+	if f, ok := s.Get(rec.GetName()); ok && f.IsOfOtherProject(rec.GetProject()) {
+		// The deletion was missed. Pending requests must not reach the name's new owner.
+		s.Apply(&wire.FunctionRecord{Name: rec.GetName(), Version: f.Record().GetVersion(), Deleted: true}, nil)
+	}
 	f := s.applyRecord(rec, spec)
 	s.starting.update(time.Now(), rec.GetName(), awaitedReplicas(rec, spec))
 	if f == nil {
@@ -140,7 +145,11 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 		}
 		s.removeAddresses(f.snapshot.Load())
 		s.eventIndex.update(f, f.snapshot.Load(), nil)
-		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
+		s.updateAlias(f, f.Record(), nil)
+		f.applyRecord(&wire.FunctionRecord{
+			Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true,
+			Project: f.Record().GetProject(), // for async calls whose body is still arriving
+		}, f.Spec())
 		s.functions.Delete(rec.GetName())
 		if len(f.Spec().HostEntries()) > 0 {
 			s.invalidateHostIndex()
@@ -154,6 +163,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	}
 	oldSnapshot := f.snapshot.Load()
 	f.applyRecord(rec, spec)
+	s.updateAlias(f, oldSnapshot.record, rec)
 	if isNew {
 		s.eventIndex.update(f, nil, f.snapshot.Load())
 		s.functions.Store(rec.GetName(), f)

@@ -46,6 +46,7 @@ const (
 	WorkerName // delete one of the function names that workers have registered
 	Hosts      // the host names that are reserved for functions
 	Host       // release one of them
+	ShortName  // release the short name of a Compose service
 	Activity   // a function's recent async attempts and event deliveries
 	History    // statistics over time
 	Savings    // what scaling to zero has saved
@@ -180,6 +181,8 @@ var patterns = []pattern{
 	ofQueue(Hosts, "hosts", 0),
 	{family: Host, metricsLabel: "/hosts/{host}", literal: "hosts", params: 1, methods: []string{"DELETE"},
 		action: access.Operate, servedByQueue: true},
+	{family: ShortName, metricsLabel: "/names/{functionName}", literal: "names", params: 1, methods: []string{"DELETE"},
+		action: access.Operate},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{family: Debug, metricsLabel: "/debug/{**path}", literal: "debug", tail: true,

@@ -90,3 +90,13 @@ func (s *Server) resolveStoredName(function string) (storedName string) {
 func (l leaderAPI) PublicName(storedName string) string {
 	return l.config.Names.PublicName(storedName)
 }
+
+// nameUsage returns what is stored under each of the function names.
+func (s *Server) nameUsage(m *fsm.Machine, functions []string) map[string]*wire.NameUsage {
+	usage := make(map[string]*wire.NameUsage, len(functions))
+	for _, function := range functions {
+		name := s.config.Names.StoredNameFromPublic(m, function)
+		usage[function] = &wire.NameUsage{HasCalls: workerfsm.HasStoredCalls(m, name), InUse: workerfsm.IsInUse(m, name)}
+	}
+	return usage
+}

@@ -39,6 +39,7 @@ func (s *Server) Facts(
 				})
 			}
 		}
+		resp.Usage = s.nameUsage(m, r.Msg.GetUsageOf())
 		if r.Msg.GetOverridesOnly() {
 			return
 		}

@@ -282,6 +282,9 @@ func (a *App) runElection(ctx context.Context) error {
 		defer stop()
 		tasks.Go(func() { a.jobs.Lead(termCtx, a.controller.Epoch) })
 		tasks.Go(func() { a.triggers.Run(termCtx) })
+		if keeper, ok := a.Orchestrator.(orchestrator.NameKeeper); ok {
+			tasks.Go(func() { a.settleClaims(termCtx, keeper) })
+		}
 		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
 			tasks.Go(func() { maintainer.Maintain(termCtx, a.mayBePaused) })
 		}

@@ -1,13 +1,13 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -58,7 +58,7 @@ func (a *App) runExplainWorker(ctx context.Context) error {
 
 // handleExplain responds to one request on the bus's explain subject. Besides explanations of functions and
 // jobs, that subject carries PromQL queries, requests for the sample store's statistics, restarts, pause
-// checks and requests for the status.
+// checks, releases of names and requests for the status.
 func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	ctx, cancel := context.WithDeadline(ctx, pending.deadline)
 	defer cancel()
@@ -66,7 +66,7 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 		return
 	}
 	if pending.request.GetWithStatus() {
-		a.respondWithStatus(pending.replySubject)
+		a.respondWithStatus(ctx, pending.replySubject)
 		return
 	}
 	response := &wire.ExplainResponse{}
@@ -89,34 +89,18 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 		}
 	case pending.request.GetMetrics():
 		result, response.Found = a.triggers.StoreStats(), true
+	case pending.request.ReleaseTo != nil:
+		result, err = a.releaseName(ctx, pending.request.GetFunction(), pending.request.GetReleaseTo(), response)
+		if err != nil {
+			a.Log.Warn("cannot release a name", "name", name, "err", err)
+			return
+		}
 	case isJob:
 		result, response.Found = a.jobs.Explain(name, a.Name)
 	default:
-		if pending.request.GetRestart() || pending.request.GetCheckPause() {
-			operation := drain.Pause
-			if pending.request.GetRestart() {
-				operation = drain.Restart
-			}
-			if a.controller.SetOperatorTimeout(ctx, name, operation, requestedDrainTimeout(pending.request)) != nil {
-				return // another scaler leads and will respond
-			}
-		}
-		if pending.request.GetRestart() {
-			response.Problem, err = a.controller.Restart(ctx, name)
-			response.Restarted = err == nil && response.GetProblem() == ""
-		}
-		if pending.request.GetCheckPause() {
-			response.Scaler = a.Name
-			response.Problem, err = a.controller.CheckPause(ctx, name)
-		}
-		if err == nil {
-			result, response.Found, err = a.controller.Explain(ctx, name)
-		}
+		result, err = a.explainFunction(ctx, pending.request, response)
 		if err != nil {
 			return // another scaler leads and will respond, or the bus is down
-		}
-		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
-			response.Problem = diagnoser.ExplainMissingFunction(name)
 		}
 	}
 	if response.Found && result != nil {
@@ -129,6 +113,37 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	if err := a.bus.Respond(pending.replySubject, response); err != nil {
 		a.Log.Debug("explanation not sent", "fn", pending.request.GetFunction(), "err", err)
 	}
+}
+
+// explainFunction returns the explanation of a function, after the restart or pause check that request may ask for.
+func (a *App) explainFunction(
+	ctx context.Context, request *wire.ExplainRequest, response *wire.ExplainResponse,
+) (result any, err error) {
+	name := request.GetFunction()
+	if request.GetRestart() || request.GetCheckPause() {
+		operation := drain.Pause
+		if request.GetRestart() {
+			operation = drain.Restart
+		}
+		if err := a.controller.SetOperatorTimeout(ctx, name, operation, requestedDrainTimeout(request)); err != nil {
+			return nil, err
+		}
+	}
+	if request.GetRestart() {
+		response.Problem, err = a.controller.Restart(ctx, name)
+		response.Restarted = err == nil && response.GetProblem() == ""
+	}
+	if request.GetCheckPause() {
+		response.Scaler = a.Name
+		response.Problem, err = a.controller.CheckPause(ctx, name)
+	}
+	if err == nil {
+		result, response.Found, err = a.controller.Explain(ctx, name)
+	}
+	if err == nil && !response.Found {
+		response.Problem = cmp.Or(a.explainMissingFunction(ctx, name), response.GetProblem())
+	}
+	return result, err
 }
 
 // requestedDrainTimeout returns the timeout that an operator has given for a restart or pause, or nil.

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -12,13 +13,14 @@ import (
 )
 
 const (
-	// maxReportedPermissions and maxWarningBytes keep a status within wire.MaxBusMessage.
+	// These limits keep a status within wire.MaxBusMessage.
 	maxReportedPermissions = 50
 	maxWarningBytes        = wire.MaxBusMessage / 2
+	maxNoteBytes           = wire.MaxBusMessage / 8
 )
 
 // respondWithStatus sends what this scaler reports to `slimfaas doctor`.
-func (a *App) respondWithStatus(replySubject string) {
+func (a *App) respondWithStatus(ctx context.Context, replySubject string) {
 	status := procstatus.New(a.Name, a.tls, nil)
 	if reporter, ok := a.Orchestrator.(orchestrator.PermissionReporter); ok {
 		status.UsesRbac = true
@@ -34,6 +36,7 @@ func (a *App) respondWithStatus(replySubject string) {
 		for name, f := range workloads.Functions {
 			byFunction[name] = slices.Concat(f.Warnings, a.controller.PortFailures(f))
 		}
+		status.VanishedFunctions = vanishedNotes(a.vanishedFunctions(ctx))
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
 	}
 	if err := a.bus.Respond(replySubject, &wire.ExplainResponse{Status: status}); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
@@ -46,7 +47,7 @@ func (d *Driver) CopyReplicaLog(
 ) error {
 	d.mu.Lock()
 	var source *containerInfo
-	if active := d.activeWorkloadByName[function]; active != nil {
+	if active := d.workloadByName[function]; active != nil {
 		for _, info := range active.containers {
 			if info.state.Name == replica ||
 				replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
@@ -64,20 +65,22 @@ func (d *Driver) CopyReplicaLog(
 // publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
 // warnings. The caller holds d.mu.
 func (d *Driver) publishWorkload(w *workload) {
-	w = d.activeWorkloadByName[w.name] // an ignored workload is reported through the one that has its name
-	if w == nil {
+	if d.workloadByName[w.functionName] != w { // not named yet, or removed
 		return
 	}
 	if w.planner.IsOrphaned() {
 		d.publishedState.PublishDeleted(w.orphansToWire())
 		return
 	}
-	previousState, state := d.publishedState.Workload(w.name), w.toWire()
-	d.addComposeDependencies(w, state.Annotations)
-	state.Warnings = append(state.Warnings, d.nameConflictWarnings(w)...)
+	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
+	d.resolveDependsOn(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
 	state.Project = w.project
-	state.IgnoredHosts = d.ignoredHosts(w)
+	state.Alias = d.names[w.service()].Alias()
+	if w.role == names.Claimant {
+		state.ClaimedName = w.name
+	}
+	d.recordSleep(w, &state)
 	if !d.publishedState.Publish(state) {
 		return
 	}
@@ -86,40 +89,26 @@ func (d *Driver) publishWorkload(w *workload) {
 			return old.Name == r.Name && old.Detail == r.Detail
 		})
 		if r.State == wire.LocalBackoff && r.Detail != "" && !alreadyLogged {
-			d.opts.Log.Warn("replica is not running", "fn", w.name, "replica", r.Name, "detail", r.Detail)
+			d.opts.Log.Warn("replica is not running", "fn", w.functionName, "replica", r.Name, "detail", r.Detail)
 		}
 	}
 	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings),
 		"\n"); diagnostics != w.loggedDiagnostics {
 		w.loggedDiagnostics = diagnostics
 		for _, problem := range state.Problems {
-			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.name, "problem", problem)
+			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.functionName, "problem", problem)
 		}
 		for _, warning := range state.Warnings {
-			d.opts.Log.Warn("function configuration warning", "fn", w.name, "warning", warning)
+			d.opts.Log.Warn("function configuration warning", "fn", w.functionName, "warning", warning)
 		}
 	}
-}
-
-// nameConflictWarnings returns a warning for each function of another Compose project that is ignored because
-// it has the same name as w. The caller holds d.mu.
-func (d *Driver) nameConflictWarnings(w *workload) []string {
-	var warnings []string
-	for _, other := range d.workloads {
-		if primary := other.primaryContainer(); other != w && other.name == w.name && primary != nil {
-			warnings = append(warnings, fmt.Sprintf(
-				"container %s of project %q has the same name and is ignored; give it a unique name with the label %s: %q",
-				primary.state.Name, other.project, labelApp, other.name+"-2"))
-		}
-	}
-	slices.Sort(warnings)
-	return warnings
 }
 
 // toWire returns the workload as it is published to scalers.
 func (w *workload) toWire() wire.LocalWorkload {
 	state := wire.LocalWorkload{
-		Name: w.name, Annotations: w.annotations(), Wanted: w.planner.DesiredReplicas(), Replicas: []wire.LocalReplica{},
+		Name: w.functionName, Annotations: w.annotations(), Wanted: w.planner.DesiredReplicas(),
+		Replicas:      []wire.LocalReplica{},
 		StoppedByUser: w.planner.StoppedByUser(), Finished: w.planner.HasFinished(), Problems: w.problems(),
 	}
 	if primary := w.primaryContainer(); primary != nil {
@@ -134,7 +123,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 
 // orphansToWire returns the clones that are still running after the user's containers have been removed.
 func (w *workload) orphansToWire() wire.LocalWorkload {
-	state := wire.LocalWorkload{Name: w.name, Annotations: map[string]string{}}
+	state := wire.LocalWorkload{Name: w.functionName, Annotations: map[string]string{}}
 	for _, r := range w.planner.Replicas() {
 		if clone := w.containers[r.ID]; clone != nil && len(clone.addresses) > 0 {
 			r.Phase = plan.Stopping

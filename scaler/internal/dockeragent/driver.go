@@ -16,12 +16,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -67,28 +65,34 @@ type Driver struct {
 	requestSlots     chan struct{} // semaphore for mutating engine requests
 	healthCheckSlots chan struct{} // semaphore for health checks
 
-	mu                   sync.Mutex // guards the fields below; never held while blocking
-	rootCtx              context.Context
-	hasSynced            bool // the first full sync is complete
-	engineUnreachable    bool // the engine is unreachable, so no actions are started
-	shuttingDown         bool
-	stopHistory          stopHistory
-	workloads            map[workloadKey]*workload
-	workloadByContainer  map[string]*workload // by container ID
-	activeWorkloadByName map[string]*workload // the active workload for each function name
-	refreshLocks         map[string]*refreshLock
-	dependents           map[string]dependentService // by container ID
-	restoredStopCauses   map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
-	savedStopCauses      map[string]plan.StopCause   // the same, as last written to the state file
-	savedStartTimes      map[string]time.Time        // start times in the state file, by container ID; see savedState
+	mu                  sync.Mutex // guards the fields below; only saveNames blocks while it is held
+	rootCtx             context.Context
+	hasSynced           bool // the first full sync is complete
+	engineUnreachable   bool // the engine is unreachable, so no actions are started
+	shuttingDown        bool
+	stopHistory         stopHistory
+	workloads           map[workloadKey]*workload
+	workloadByContainer map[string]*workload // by container ID
+	workloadByName      map[string]*workload // by function name
+	refreshLocks        map[string]*refreshLock
+	dependents          map[string]dependentService // by container ID
+	restoredStopCauses  map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
+	savedStopCauses     map[string]plan.StopCause   // the same, as last written to the state file
+	savedStartTimes     map[string]time.Time        // start times in the state file, by container ID; see savedState
+
+	names           names.Registry
+	savedNames      []names.Entry // as last written to the names file
+	hasUnsavedNames bool
 }
 
-// workloadKey identifies a workload. Two Compose projects may use the same function name.
+// workloadKey identifies a workload. Two Compose projects may use the same short name.
 type workloadKey struct{ project, name string }
 
 // workload holds one function's containers, and the planner that decides which of them should run.
 type workload struct {
 	workloadKey
+	functionName      string // unique, unlike name; empty until the first sync is complete
+	role              names.Role
 	planner           plan.Function
 	containers        map[string]*containerInfo // by container ID
 	readiness         map[string]*readiness     // by container ID
@@ -115,22 +119,30 @@ func New(o Options) (*Driver, error) {
 		stopHistory:       stopHistory{},
 		dependents:        map[string]dependentService{},
 		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{},
-		activeWorkloadByName: map[string]*workload{},
-		refreshLocks:         map[string]*refreshLock{},
+		workloadByName: map[string]*workload{},
+		refreshLocks:   map[string]*refreshLock{},
+		names:          names.Registry{},
+	}
+	if err := d.loadNames(); err != nil {
+		return nil, err
 	}
 	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.ownProject, d.networks
 	})
-	d.runs.functionDependencies = func(ctx context.Context, project, dependsOnLabel string) []string {
+	d.runs.functionDependencies = func(ctx context.Context, labels map[string]string, dependsOn []string) []string {
 		select {
 		case <-d.initialSyncDone: // no function is known before the first sync
 		case <-ctx.Done():
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.functionDependencies(project, dependsOnLabel)
+		from := workloadKey{project: labels[composeProject]}
+		if _, isExplicit := labels[job.AnnotationDependsOn]; isExplicit || labels[composeDependsOn] == "" {
+			return d.preferProject(from, dependsOn)
+		}
+		return d.composeDependencies(from, labels[composeDependsOn])
 	}
 	return d, nil
 }
@@ -187,7 +199,7 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 
 // findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
 func (d *Driver) findScalable(name string) (*workload, error) {
-	w := d.activeWorkloadByName[name]
+	w := d.workloadByName[name]
 	switch {
 	case w == nil || w.planner.IsOrphaned():
 		return nil, localapi.ErrUnknownFunction
@@ -224,8 +236,7 @@ func (d *Driver) reconcile(w *workload) {
 		w.planner.UnclonableReason = primary.unclonableReason()
 		w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
-	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && d.activeWorkloadByName[w.name] == w &&
-		len(w.problems()) == 0 {
+	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
 		actions, nextPassAt := w.planner.NextActions(time.Now())
 		for _, a := range actions {
 			d.startAction(w, a)
@@ -268,7 +279,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		if ctx.Err() != nil {
 			return
 		}
-		log := d.opts.Log.With("fn", w.name, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
+		log := d.opts.Log.With("fn", w.functionName, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
 		failureText := ""
 		if err != nil {
 			failureText = fmt.Sprintf("Docker could not %v it: %v", a.Kind, err)
@@ -361,58 +372,6 @@ func (info *containerInfo) annotations() map[string]string {
 	return annotations
 }
 
-// addComposeDependencies derives SlimFaas/DependsOn from Compose's depends_on, unless the user has set it.
-// Services that are not functions are omitted, because they always run. The caller holds d.mu.
-func (d *Driver) addComposeDependencies(w *workload, annotations map[string]string) {
-	for name := range annotations {
-		if strings.EqualFold(name, function.AnnotationDependsOn) {
-			return
-		}
-	}
-	primary := w.primaryContainer()
-	if primary == nil {
-		return
-	}
-	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDependsOn]), func(
-		name string,
-	) bool {
-		return name == w.name
-	})
-	if len(names) > 0 {
-		annotations[function.AnnotationDependsOn] = strings.Join(names, ",")
-	}
-}
-
-// functionDependencies returns the functions of a Compose project that the value of a depends_on label names.
-// The caller holds d.mu.
-func (d *Driver) functionDependencies(project, dependsOnLabel string) (names []string) {
-	for entry := range strings.SplitSeq(dependsOnLabel, ",") {
-		service, _, _ := strings.Cut(entry, ":")
-		for _, other := range d.workloads {
-			if primary := other.primaryContainer(); service != "" && primary != nil && other.project == project &&
-				primary.labels[composeService] == service {
-				names = append(names, other.name)
-			}
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// republishProject publishes the other functions and the jobs of w's Compose project again after w was added
-// or removed, because they may depend on it. The caller holds d.mu.
-func (d *Driver) republishProject(w *workload) {
-	if w.project == "" || !d.hasSynced {
-		return
-	}
-	for _, other := range d.workloads {
-		if other != w && other.project == w.project {
-			d.publishWorkload(other)
-		}
-	}
-	d.runs.functionsChanged.Send()
-}
-
 // problems returns the reasons why the primary container cannot run as a function.
 func (w *workload) problems() []string {
 	if primary := w.primaryContainer(); primary != nil {
@@ -423,49 +382,11 @@ func (w *workload) problems() []string {
 
 // removeWorkload deletes a workload that has no containers left. The caller holds d.mu.
 func (d *Driver) removeWorkload(w *workload) {
+	if d.workloads[w.workloadKey] != w { // an action on it has ended after its removal
+		return
+	}
 	delete(d.workloads, w.workloadKey)
-	d.republishProject(w)
-	if d.activeWorkloadByName[w.name] != w {
-		d.publishWorkload(w)
-		return
-	}
-	d.publishedState.Delete(w.name)
-	delete(d.activeWorkloadByName, w.name)
-	d.chooseActiveWorkload(w.name)
-}
-
-// chooseActiveWorkload chooses which workload serves a function name that several Compose projects may use,
-// unless one already does. It prefers the agent's own project, and then the oldest container. The caller
-// holds d.mu.
-func (d *Driver) chooseActiveWorkload(name string) {
-	if d.activeWorkloadByName[name] != nil {
-		return
-	}
-	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool {
-		return w.name != name
-	})
-	if len(candidates) == 0 {
-		return
-	}
-	winner := slices.MinFunc(candidates, func(a, b *workload) int {
-		if aIsInOwnProject := a.project == d.ownProject; aIsInOwnProject != (b.project == d.ownProject) {
-			if aIsInOwnProject {
-				return -1
-			}
-			return 1
-		}
-		return a.oldestCreationTime().Compare(b.oldestCreationTime())
-	})
-	d.activeWorkloadByName[name] = winner
-	d.reconcile(winner)
-}
-
-func (w *workload) oldestCreationTime() time.Time {
-	oldest := time.Now()
-	for _, info := range w.containers {
-		if info.createdAt.Before(oldest) {
-			oldest = info.createdAt
-		}
-	}
-	return oldest
+	d.recordGone(w.service())
+	d.unpublish(w)
+	d.republishProject(w.project)
 }

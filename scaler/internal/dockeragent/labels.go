@@ -29,13 +29,17 @@ const (
 	composeOneOff    = "com.docker.compose.oneoff"
 	composeDependsOn = "com.docker.compose.depends_on" // Compose v2: db:service_healthy:false,…
 	composeReplaces  = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another
+
+	composeWorkingDir  = "com.docker.compose.project.working_dir"
+	composeConfigFiles = "com.docker.compose.project.config_files"
+	composeEnvFiles    = "com.docker.compose.project.environment_file"
 )
 
 // isFunction reports whether the labels declare a function. It accepts the same spellings of true as SlimFaas
 // for .NET.
 func isFunction(labels map[string]string) bool { return function.IsFunction(labels) }
 
-// functionName returns the name of a container's function: the function that it is a clone of, its app label,
+// functionName returns the short name of a container's function: the function that it is a clone of, its app label,
 // its Compose service or its own name, in that order.
 func functionName(labels map[string]string, containerName string) string {
 	for _, label := range []string{labelCloneOf, labelApp, composeService} {

@@ -143,7 +143,8 @@ func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, 
 		return
 	}
 	if r.notReadyReason == "" {
-		d.opts.Log.Warn("function is not ready yet", "fn", w.name, "container", info.state.Name, "reason", reason)
+		d.opts.Log.Warn("function is not ready yet", "fn", w.functionName, "container", info.state.Name,
+			"reason", reason)
 	}
 	r.notReadyReason = reason
 	d.publishWorkload(w)

@@ -36,8 +36,8 @@ type runManager struct {
 	configuredJobs job.Configurations // jobs defined in the settings rather than by a container
 	// ownProjectAndNetworks returns the agent's own Compose project and networks.
 	ownProjectAndNetworks func() (project string, networks []string)
-	// functionDependencies calls Driver.functionDependencies once the functions are known.
-	functionDependencies func(ctx context.Context, project, dependsOnLabel string) (functions []string)
+	// functionDependencies resolves the dependencies of a job with these labels, once the functions are known.
+	functionDependencies func(ctx context.Context, labels map[string]string, dependsOn []string) (functions []string)
 	// functionsChanged signals that a function, which jobs may depend on, was added or removed.
 	functionsChanged notify.Signal
 
@@ -286,10 +286,8 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 			r.log.Warn("container is not a valid job", "container", c.Name, "err", err)
 			continue
 		}
-		if _, hasDependsOnLabel := c.Config.Labels[job.AnnotationDependsOn]; !hasDependsOnLabel &&
-			c.Config.Labels[composeDependsOn] != "" {
-			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels[composeProject],
-				c.Config.Labels[composeDependsOn])
+		if len(t.configuration.DependsOn) > 0 || c.Config.Labels[composeDependsOn] != "" {
+			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels, t.configuration.DependsOn)
 		}
 		if duplicate := templates[t.name]; duplicate != nil && duplicate.sourceContainer != nil {
 			if !takesPrecedence(t.sourceContainer, duplicate.sourceContainer, project) {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// stateFileName is the file with the only state of functions that cannot be recovered from Docker: why
+	// stateFileName is the file with state of functions that cannot be recovered from Docker: why
 	// their containers are stopped.
 	stateFileName = "stopped.json"
 	// saveInterval is how often changed state is written.
@@ -73,6 +73,9 @@ func (d *Driver) loadState() (causes map[string]plan.StopCause, startTimes map[s
 // itself.
 func (d *Driver) saveState(userStopCutoff time.Time) {
 	d.mu.Lock()
+	if d.hasUnsavedNames {
+		d.saveNames()
+	}
 	causes, startTimes := map[string]plan.StopCause{}, map[string]time.Time{}
 	for _, w := range d.workloads {
 		for id, cause := range w.planner.StopCausesToSave(userStopCutoff) {

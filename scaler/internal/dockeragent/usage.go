@@ -41,7 +41,7 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consum
 	if d.engineUnreachable {
 		return nil
 	}
-	for name, w := range d.activeWorkloadByName {
+	for name, w := range d.workloadByName {
 		for _, r := range w.planner.Replicas() {
 			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].wasReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.

@@ -298,11 +298,8 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 			old == nil || old.state.StartedAt.IsZero())
 	}
 	if isNewWorkload {
-		d.republishProject(w)
-	}
-	d.chooseActiveWorkload(w.name)
-	if active := d.activeWorkloadByName[w.name]; active != w {
-		d.reconcile(active) // to publish the warning about the name conflict
+		d.names.Add(w.service(), d.opts.Namespace)
+		d.applyNames()
 	}
 }
 
@@ -360,19 +357,19 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
 		}
+		d.nameInitialWorkloads()
 		close(d.initialSyncDone)
 	}
 	d.engineUnreachable, d.hasSynced = false, true
 	d.restoredStopCauses = map[string]plan.StopCause{}
 	for _, w := range d.workloads {
 		w.planner.RecordReconnect()
-		d.chooseActiveWorkload(w.name)
 	}
 	for _, w := range d.workloads {
 		d.reconcile(w)
 	}
 	d.opts.Log.Info("containers synced",
-		"functions", len(d.activeWorkloadByName), "containers", len(d.workloadByContainer))
+		"functions", len(d.workloadByName), "containers", len(d.workloadByContainer))
 	return nil
 }
 

@@ -102,6 +102,10 @@ type Workload struct {
 	DriverWarnings []string
 	// Project is the Compose project, if any.
 	Project string
+	// Alias is a second name by which callers find the function.
+	Alias string
+	// ClaimedName is the name that the workload gets if nothing is stored under it; see NameKeeper.
+	ClaimedName string
 	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
 	IgnoredHosts []string
 	// Command is the command line of a local process, without secrets. Images are those of the containers.

@@ -31,6 +31,7 @@ func BuildRecord(
 		Ports:                 BuildGrants(f.Ports),
 		ListsStreams:          len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown,
 		Project:               f.Project,
+		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),

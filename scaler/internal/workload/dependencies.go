@@ -31,6 +31,9 @@ func (v *Snapshot) resolveDependency(namespace, name string) string {
 	if key, ok := v.findWorkload(namespace, name); ok {
 		return key
 	}
+	if key, ok := v.nameByAlias[name]; ok && v.Functions[name] == nil {
+		return key
+	}
 	return name
 }
 

@@ -94,7 +94,8 @@ type Snapshot struct {
 	GroupMembers    []string             // the sorted names of the functions in exclusive groups
 	Deleted         map[string]*Function // deleted functions whose replicas are still stopping, by key
 
-	pauses pauseState
+	pauses      pauseState
+	nameByAlias map[string]string
 }
 
 // Set collects updates from the orchestrator and the queue, and builds Snapshots from them. It implements
@@ -182,9 +183,15 @@ func (s *Set) buildSnapshot() *Snapshot {
 	snapshot := &Snapshot{
 		Functions: make(map[string]*Function, len(s.byKey)), ComponentAlive: maps.Clone(s.componentAlive), Synced: s.synced,
 		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration,
-		pauses: s.pauses, Deleted: s.deletedFunctions(),
+		pauses: s.pauses, Deleted: s.deletedFunctions(), nameByAlias: map[string]string{},
 	}
 	for _, fn := range s.byKey {
+		if fn.ClaimedName != "" { // see Claimants
+			continue
+		}
+		if fn.Alias != "" {
+			snapshot.nameByAlias[fn.Alias] = fn.Name
+		}
 		other := snapshot.Functions[fn.Name]
 		if other == nil {
 			snapshot.Functions[fn.Name] = fn

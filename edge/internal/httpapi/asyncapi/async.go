@@ -130,6 +130,7 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 		stored = message.NewStoredRequest(
 			r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
 	}
+	stored.Project = info.Function.Record().GetProject()
 	return message.WithEdgePort(stored, info.Port)
 }
 

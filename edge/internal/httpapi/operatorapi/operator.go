@@ -64,7 +64,7 @@ type Routes struct {
 	api *httpapi.API
 }
 
-// Register registers /explain, /debug, /scale, /restart, /pause, /keep-awake, /cluster, /activity and
+// Register registers /explain, /debug, /scale, /restart, /names, /pause, /keep-awake, /cluster, /activity and
 // /async-calls/{id}/details.
 func Register(api *httpapi.API, o Routes) {
 	o.api = api
@@ -81,6 +81,7 @@ func Register(api *httpapi.API, o Routes) {
 	})
 	api.Handle(route.Scale, o.serveScale)
 	api.Handle(route.Restart, o.serveRestart)
+	api.Handle(route.ShortName, o.serveReleaseName)
 	api.Handle(route.Pause, o.servePause)
 	api.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *httpapi.RequestInfo) {
 		o.serveKeepAwake(w, r)

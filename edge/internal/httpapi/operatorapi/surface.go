@@ -11,6 +11,7 @@ var JSON = httpapi.JSONTypes{
 		"GET /async-calls/{}/details":    callDetails{},
 		"GET /activity/{}":               activityResponse{},
 		"GET /keep-awake":                hold.Progress{},
+		"DELETE /names/{}":               nameRelease{},
 		"GET /cluster":                   clusterStatus{},
 		"PUT /scale/{} without a scaler": localFunctionState{},
 	},

@@ -95,6 +95,10 @@ parameters:
   host: {in: path, text: "A host name or wildcard, as `GET /hosts` lists it."}
   file: {in: path, text: "The file's name, such as `style.css`."}
 
+  nextOwner:
+    name: to
+    in: query
+    text: The project that gets the name. It is required if several projects have such a service.
   waitForReplica:
     name: wait
     in: query

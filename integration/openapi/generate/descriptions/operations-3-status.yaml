@@ -174,6 +174,16 @@ sections:
     responses:
       200: {text: The host that was released., json: ReservedHost}
     problems: [conflict, unavailable, outcome-unknown]
+  - route: DELETE /names/{function}
+    id: releaseName
+    summary: Release a short name
+    text: >-
+      Passes the short name of a Compose service to another project. The response is 409 while its owner has a
+      container, or while unfinished calls or dead letters are stored under the name.
+    parameters: [nextOwner]
+    responses:
+      200: {text: The name has no owner or a new one., json: NameRelease}
+    problems: [conflict, unavailable]
   - route: GET /history
     id: getHistory
     summary: Get statistics

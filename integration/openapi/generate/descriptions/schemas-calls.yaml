@@ -306,6 +306,12 @@ schemas:
       Bytes: The item's size in bytes.
       EndsAt: When the item expires.
 
+  NameRelease:
+    go: edge/internal/httpapi/operatorapi.nameRelease
+    text: The result of releasing a short name.
+    fields:
+      Released: False if no project had the name.
+      Project: The project that has it now. If empty, the next such service gets it.
   ReservedHost:
     go: queue/internal/httpapi.reservedHost
     text: A host name under which the edge serves none of its own routes.

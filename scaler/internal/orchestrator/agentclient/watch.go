@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -213,10 +215,12 @@ func (w *workloadEventHandler) forwardEvent(event wire.LocalEvent) {
 	}
 }
 
+// mapValues returns the values in the order of their keys. A function app is thus seen before app.photos, and gets a
+// host name or port that both ask for.
 func mapValues[V any](m map[string]V) []V {
 	values := make([]V, 0, len(m))
-	for _, v := range m {
-		values = append(values, v)
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		values = append(values, m[key])
 	}
 	return values
 }
@@ -229,6 +233,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		ExternallyManaged: src.Fixed,
 		StoppedByUser:     src.StoppedByUser, RanToCompletion: src.Finished, SetupErrors: src.Problems,
 		DriverWarnings: src.Warnings, Command: src.Command, Project: src.Project, IgnoredHosts: src.IgnoredHosts,
+		Alias: src.Alias, ClaimedName: src.ClaimedName,
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
 	if src.Image != "" {

@@ -1,0 +1,131 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// claimDelay lets the last calls for a name's former owner reach the queue before a claim is settled.
+	claimDelay = time.Second
+	// vanishedTimeout keeps a slow agent from delaying `slimfaas doctor` and `slimfaas explain`.
+	vanishedTimeout = 500 * time.Millisecond
+)
+
+// settleClaims decides whether new services get the short names of services that are gone, until ctx is done.
+func (a *App) settleClaims(ctx context.Context, keeper orchestrator.NameKeeper) {
+	changed := notify.NewSignal()
+	a.workloads.NotifyOnChange(changed)
+	defer a.workloads.StopNotify(changed)
+	for ctx.Err() == nil {
+		claimants := a.workloads.Claimants()
+		if len(claimants) == 0 {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		if !notify.Sleep(ctx, claimDelay) {
+			return
+		}
+		for _, f := range claimants {
+			// A scaler of an older release ignores claims, so calls may be stored under the claimant's name too.
+			isUnused, err := a.areNamesUnused(ctx, f.ClaimedName, f.Name)
+			if err == nil {
+				err = keeper.SettleClaim(ctx, f.Name, isUnused)
+			}
+			if err != nil {
+				a.Log.Warn("cannot decide the name of a new function; retrying", "fn", f.Name, "err", err)
+			}
+		}
+	}
+}
+
+// areNamesUnused reports whether the queue confirms that it stores nothing under the names, not even a pause.
+func (a *App) areNamesUnused(ctx context.Context, names ...string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	usage, err := a.queue.NameUsage(ctx, names...)
+	paused := a.workloads.Snapshot().PausedKeys()
+	return !slices.ContainsFunc(names, func(name string) bool {
+		return usage[name] == nil || usage[name].GetInUse() || slices.Contains(paused, name)
+	}), err
+}
+
+// releaseName serves an operator's release of a short name, and returns the project that has it now. It sets
+// response.Found if the name was released, and response.Problem if that was refused. An error means that the
+// operator should try again.
+func (a *App) releaseName(ctx context.Context, name, to string, response *wire.ExplainResponse) (string, error) {
+	response.Scaler = a.Name
+	keeper, ok := a.Orchestrator.(orchestrator.NameKeeper)
+	if !ok || a.ReplicasAreLocal {
+		return "", nil
+	}
+	usage, err := a.queue.NameUsage(ctx, name)
+	switch {
+	case err != nil:
+		return "", err
+	case usage[name] == nil:
+		response.Problem = "the queue's leader runs an older release; upgrade it first"
+		return "", nil
+	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
+		response.Problem = fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
+			"them, or discard them with `slimfaas calls rm %[1]s --all` and `slimfaas dead-letters purge %[1]s --all`", name)
+		return "", nil
+	}
+	project, err := keeper.ReleaseName(ctx, name, to)
+	if errors.Is(err, orchestrator.ErrUnreachable) {
+		return "", err
+	}
+	response.Found = err == nil
+	if err != nil && !errors.Is(err, orchestrator.ErrNotFound) {
+		response.Problem = err.Error()
+	}
+	return project, nil
+}
+
+// vanishedFunctions returns the functions that were removed while asleep, as far as the orchestrator reports them.
+func (a *App) vanishedFunctions(ctx context.Context) []orchestrator.VanishedFunction {
+	keeper, ok := a.Orchestrator.(orchestrator.NameKeeper)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, vanishedTimeout)
+	defer cancel()
+	functions, _ := keeper.Vanished(ctx) // they only add to another response
+	return functions
+}
+
+// explainMissingFunction returns why there is no function of that name, or "" if no reason is known.
+func (a *App) explainMissingFunction(ctx context.Context, name string) string {
+	if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok {
+		return diagnoser.ExplainMissingFunction(name)
+	}
+	for _, f := range a.vanishedFunctions(ctx) {
+		if name == f.Name || name == f.Alias {
+			return f.Note
+		}
+	}
+	return ""
+}
+
+// vanishedNotes returns the notes about vanished functions, and only counts those beyond maxNoteBytes.
+func vanishedNotes(functions []orchestrator.VanishedFunction) (notes []string) {
+	size := 0
+	for i, f := range functions {
+		size += len(f.Note)
+		if size > maxNoteBytes {
+			return append(notes, fmt.Sprintf("%d more functions were removed while they were asleep.", len(functions)-i))
+		}
+		notes = append(notes, f.Note+".")
+	}
+	return notes
+}

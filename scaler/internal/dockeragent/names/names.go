@@ -1,0 +1,213 @@
+// Package names decides under which names the services of Compose projects are functions.
+//
+// Every service has a qualified name, such as app.wiki, and at most one project has the short name, app. The queue
+// stores calls under the function's name, so that name never changes while the function serves calls. Its other name
+// is an alias. The package does no I/O.
+package names
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// maxEntries is the size beyond which the services that have been gone longest are forgotten.
+const maxEntries = 10_000
+
+// standalone takes the place of the project for a container that Compose did not create.
+const standalone = "docker"
+
+// Service identifies a service, whichever containers it has.
+type Service struct {
+	Project   string `json:"project"`
+	ShortName string `json:"shortName"`
+}
+
+// ProjectName returns the project as users write it.
+func (s Service) ProjectName() string { return cmp.Or(s.Project, standalone) }
+
+// Role is a service's relation to its short name.
+type Role string
+
+// Values of Role.
+const (
+	Owner     Role = "owner"     // the short name is its function's name
+	Heir      Role = "heir"      // it got the short name later, as an alias
+	Claimant  Role = "claimant"  // it is new, and becomes the owner if the absent owner has nothing stored
+	Duplicate Role = "duplicate" // it has only its qualified name
+)
+
+// Entry is what is remembered of a service. Its JSON is a stored format.
+type Entry struct {
+	Service
+	QualifiedName string    `json:"qualifiedName"`
+	Role          Role      `json:"role"`
+	GoneAt        time.Time `json:"goneAt,omitzero"` // zero while it has a container
+	// Remedy says how to bring the service back. It is set if the service was asleep when it was last seen.
+	Remedy string `json:"remedy,omitempty"`
+}
+
+// FunctionName returns the name under which the service is listed and its calls are stored.
+func (e *Entry) FunctionName() string {
+	if e.Role == Owner {
+		return e.ShortName
+	}
+	return e.QualifiedName
+}
+
+// Alias returns the function's other name, or "".
+func (e *Entry) Alias() string {
+	switch {
+	case e.Role == Owner && e.Project != "":
+		return e.QualifiedName
+	case e.Role == Heir:
+		return e.ShortName
+	}
+	return ""
+}
+
+// Exists reports whether the service has a container.
+func (e *Entry) Exists() bool { return e.GoneAt.IsZero() }
+
+// Registry holds the services that exist or have existed.
+type Registry map[Service]*Entry
+
+// Entries returns copies of all entries, sorted by qualified name.
+func (r Registry) Entries() []Entry {
+	entries := make([]Entry, 0, len(r))
+	for _, e := range r {
+		entries = append(entries, *e)
+	}
+	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.QualifiedName, b.QualifiedName) })
+	return entries
+}
+
+// holder returns the service to which a short or qualified name belongs, or nil.
+func (r Registry) holder(name string) *Entry {
+	for _, e := range r {
+		hasShortName := e.Role == Owner || e.Role == Heir
+		if e.QualifiedName == name || (hasShortName && e.ShortName == name) {
+			return e
+		}
+	}
+	return nil
+}
+
+// Add records that a service has a container. Only a service that was never seen may claim the name of an absent
+// owner, so a name does not pass between two that have existed together.
+func (r Registry) Add(s Service, namespace string) {
+	r.forgetOldest()
+	holder := r.holder(s.ShortName)
+	if e := r[s]; e != nil {
+		e.GoneAt = time.Time{}
+		switch holder {
+		case nil: // the name was released
+			e.Role = Heir
+		case e:
+			r.denyClaims(s.ShortName)
+		}
+		return
+	}
+	e := &Entry{Service: s, QualifiedName: r.qualify(s, namespace), Role: Duplicate}
+	switch {
+	case holder == nil:
+		e.Role = Owner
+	case !holder.Exists() && holder.ShortName == s.ShortName:
+		e.Role = Claimant
+	}
+	r[s] = e
+}
+
+// qualify returns an unused qualified name. It avoids name.namespace, which already stands for the short name.
+func (r Registry) qualify(s Service, namespace string) string {
+	base := strings.TrimRight(s.ShortName+"."+strings.ToLower(s.ProjectName()), "-")
+	name := base
+	for n := 2; r.holder(name) != nil || name == s.ShortName+"."+namespace; n++ {
+		name = base + "-" + strconv.Itoa(n)
+	}
+	return name
+}
+
+func (r Registry) forgetOldest() {
+	if len(r) <= maxEntries {
+		return
+	}
+	if gone := slices.DeleteFunc(slices.Collect(maps.Values(r)), (*Entry).Exists); len(gone) > 0 {
+		delete(r, slices.MinFunc(gone, func(a, b *Entry) int { return a.GoneAt.Compare(b.GoneAt) }).Service)
+	}
+}
+
+func (r Registry) denyClaims(shortName string) {
+	for _, e := range r {
+		if e.ShortName == shortName && e.Role == Claimant {
+			e.Role = Duplicate
+		}
+	}
+}
+
+// Settle ends the claim of the named function, if it has one.
+func (r Registry) Settle(function string, granted bool) {
+	e := r.holder(function)
+	if e == nil || e.Role != Claimant {
+		return
+	}
+	e.Role = Duplicate
+	if !granted {
+		return
+	}
+	if holder := r.holder(e.ShortName); holder != nil {
+		r.takeShortName(holder)
+	}
+	e.Role = Owner
+}
+
+// takeShortName leaves the short name of holder without an owner.
+func (r Registry) takeShortName(holder *Entry) {
+	r.denyClaims(holder.ShortName)
+	if holder.Role == Heir { // calls may be stored under its qualified name
+		holder.Role = Duplicate
+		return
+	}
+	delete(r, holder.Service)
+}
+
+// ErrNotOwned means that no project has a short name.
+var ErrNotOwned = errors.New("no project has this short name")
+
+// Release takes a short name from its absent owner and gives it to the project to, or else to the only project that
+// has such a service. It returns that project, or "" if the name goes to the next service that appears.
+func (r Registry) Release(shortName, to string) (project string, err error) {
+	holder := r.holder(shortName)
+	if holder == nil || holder.ShortName != shortName {
+		return "", ErrNotOwned
+	}
+	if holder.Exists() {
+		return "", fmt.Errorf("the project %s still has a container for it; remove that first", holder.ProjectName())
+	}
+	var heir *Entry
+	var projects []string
+	for _, e := range r {
+		if e.ShortName == shortName && e.Exists() && (to == "" || to == e.ProjectName()) {
+			heir = e
+			projects = append(projects, e.ProjectName())
+		}
+	}
+	slices.Sort(projects)
+	switch {
+	case len(projects) > 1:
+		return "", fmt.Errorf("the projects %s have such a service; choose one with --to", strings.Join(projects, ", "))
+	case heir == nil && to != "":
+		return "", fmt.Errorf("the project %q has no such function; start it first", to)
+	}
+	r.takeShortName(holder)
+	if heir == nil {
+		return "", nil
+	}
+	heir.Role = Heir
+	return heir.ProjectName(), nil
+}

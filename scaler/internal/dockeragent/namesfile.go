@@ -1,0 +1,59 @@
+package dockeragent
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+)
+
+// namesFileName is the file in the state directory that holds a JSON array of names.Entry.
+const namesFileName = "names.json"
+
+// loadNames reads the names file, if there is one. A damaged file is an error, because names could otherwise pass to
+// other projects.
+func (d *Driver) loadNames() error {
+	if d.opts.StateDir == "" {
+		return nil
+	}
+	path := filepath.Join(d.opts.StateDir, namesFileName)
+	encoded, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = json.Unmarshal(encoded, &d.savedNames)
+	}
+	if err != nil {
+		return fmt.Errorf("reading %s: %w; restore the file, or delete it to assign all short names anew", path, err)
+	}
+	for _, entry := range d.savedNames {
+		d.names[entry.Service] = &entry
+	}
+	return nil
+}
+
+// saveNames writes the names file if its content has changed. After a failure, saveState tries again. The caller
+// holds d.mu, so that a name is on disk before it is published.
+func (d *Driver) saveNames() {
+	d.hasUnsavedNames = false
+	entries := d.names.Entries()
+	if d.opts.StateDir == "" || slices.Equal(entries, d.savedNames) {
+		return
+	}
+	encoded, err := json.Marshal(entries)
+	if err == nil {
+		err = atomicfile.Write(filepath.Join(d.opts.StateDir, namesFileName), encoded)
+	}
+	if err != nil {
+		d.opts.Log.Warn("cannot save which project has which name", "err", err)
+		d.hasUnsavedNames = true
+		return
+	}
+	d.savedNames = entries
+}

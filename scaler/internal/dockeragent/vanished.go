@@ -1,0 +1,95 @@
+package dockeragent
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// vanishedRetention is how long a function that was removed while asleep is mentioned. The engine does not say
+// whether its user meant that, or `docker system prune` took it for an unused container.
+const vanishedRetention = 24 * time.Hour
+
+// recordSleep remembers how to bring w back if it is asleep. The caller holds d.mu.
+func (d *Driver) recordSleep(w *workload, state *wire.LocalWorkload) {
+	remedy := ""
+	if primary := w.primaryContainer(); primary != nil && state.Wanted == 0 && !state.StoppedByUser && !state.Finished {
+		remedy = primary.recreateRemedy()
+	}
+	if entry := d.names[w.service()]; entry.Remedy != remedy {
+		entry.Remedy = remedy
+		d.hasUnsavedNames = true
+	}
+}
+
+// recordGone notes that a service has no container. The caller holds d.mu.
+func (d *Driver) recordGone(service names.Service) {
+	entry := d.names[service]
+	if entry == nil || !entry.Exists() {
+		return
+	}
+	entry.GoneAt = time.Now()
+	d.hasUnsavedNames = true
+	if entry.Remedy != "" {
+		d.opts.Log.Info("function was removed while asleep", "fn", entry.FunctionName(), "remedy", entry.Remedy)
+	}
+}
+
+// Vanished implements localapi.Names.
+func (d *Driver) Vanished() []wire.LocalVanished {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
+	for _, w := range d.workloads {
+		if primary := w.primaryContainer(); primary != nil {
+			isRenamed[primary.recreateRemedy()] = true
+		}
+	}
+	vanished := []wire.LocalVanished{}
+	for _, e := range d.names.Entries() {
+		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
+			continue
+		}
+		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
+			e.FunctionName(), e.Remedy)
+		vanished = append(vanished, wire.LocalVanished{Name: e.FunctionName(), Alias: e.Alias(), Note: note})
+	}
+	return vanished
+}
+
+// recreateRemedy says how to create the container again, from any directory.
+func (info *containerInfo) recreateRemedy() string {
+	if info.project == "" {
+		return "repeat the `docker run` that created " + info.state.Name + " from " + info.image
+	}
+	command := "docker compose -p " + shellQuote(info.project)
+	dir := info.labels[composeWorkingDir]
+	if dir != "" {
+		command = "cd " + shellQuote(dir) + " && " + command
+	}
+	for _, option := range [][2]string{{"-f", composeConfigFiles}, {"--env-file", composeEnvFiles}} {
+		for file := range strings.SplitSeq(info.labels[option[1]], ",") {
+			if path.Dir(file) == dir {
+				file = path.Base(file)
+			}
+			if file != "" {
+				command += " " + option[0] + " " + shellQuote(file)
+			}
+		}
+	}
+	return "run `" + command + " up -d " + shellQuote(info.labels[composeService]) + "`"
+}
+
+var plainShellWord = regexp.MustCompile(`^[\w./-]+$`)
+
+func shellQuote(word string) string {
+	if plainShellWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
