@@ -71,6 +71,7 @@ var ErrLocalManifest = errors.New("a local manifest")
 func CheckFile(content []byte) (*Report, error) {
 	r := &Report{FileKind: "Kubernetes objects", functionNames: map[string]bool{}, functionByPort: map[int]string{}}
 	hasContent := false
+	anchors := anchorResolver{sizes: map[*yaml.Node]int{}}
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
 		switch err := documents.Decode(&document); {
@@ -96,20 +97,26 @@ func CheckFile(content []byte) (*Report, error) {
 		}
 		root := document.Content[0]
 		hasContent = hasContent || root.Tag != "!!null"
-		switch {
-		case isLocalManifest(root):
+		if isLocalManifest(root) {
 			return nil, ErrLocalManifest
+		}
+		if _, err := anchors.resolve(root); err != nil {
+			return nil, err
+		}
+		switch {
 		case isHelmValues(root):
 			r.FileKind = "Helm chart values"
 			r.checkHelmValues(root)
 		default:
 			services := mappingValue(root, "services")
 			r.isCompose = services != nil
+			r.normalizeComposeLabels(services)
 			r.checkNestedAnnotations(root, "")
 			if r.isCompose {
 				r.FileKind = "a Compose file"
 				r.checkComposeDependsOn(services)
 				r.checkComposeAliases(services)
+				r.checkComposeSettings(services)
 			} else {
 				r.checkKubernetesObject(root)
 			}
@@ -141,9 +148,6 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 // checkNestedAnnotations checks all annotations and labels below n. name is the name of the enclosing object,
 // or "" if there is none, in which case findings use the placeholder name "function".
 func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
 	if isServiceForFunction(n) {
 		r.checkServiceForFunction(n)
 		return
@@ -174,9 +178,6 @@ func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 // checkAnnotations checks the annotations of one object, given as a mapping or, as in Compose, a list of
 // name=value. SlimFaas does not read Kubernetes labels, so one such as slimfaas-tier is no mistake there.
 func (r *Report) checkAnnotations(n *yaml.Node, name string, areKubernetesLabels bool) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
 	annotations, slimfaasKeyCount := map[string]string{}, 0
 	add := func(key, value string) {
 		if areKubernetesLabels && !strings.HasPrefix(strings.ToLower(key), "slimfaas/") {

@@ -2,6 +2,7 @@ package validate
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -10,6 +11,71 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
+
+// normalizeComposeLabels rewrites each service's labels as the mapping that its container would get. It drops those
+// that it cannot know, with a warning. servicesNode may be nil.
+func (r *Report) normalizeComposeLabels(servicesNode *yaml.Node) {
+	for i := 0; servicesNode != nil && i+1 < len(servicesNode.Content); i += 2 {
+		service := servicesNode.Content[i+1]
+		node := mappingValue(service, "labels")
+		if node == nil {
+			continue
+		}
+		labels := decodeStringMap(node)
+		normalized := &yaml.Node{Kind: yaml.MappingNode, Line: node.Line}
+		for _, key := range slices.Sorted(maps.Keys(labels)) {
+			if value, isKnown := interpolateDefaults(labels[key]); isKnown {
+				normalized.Content = append(normalized.Content, stringNode(key), stringNode(value))
+			} else if function.IsSlimFaasKey(key) {
+				r.addWarning(node.Line, servicesNode.Content[i].Value,
+					key+" is not checked, because it uses a variable; run: docker compose config | slimfaas validate -")
+			}
+		}
+		service.Content = slices.Clone(service.Content) // other services may share it through an anchor
+		service.Content[slices.Index(service.Content, node)] = normalized
+	}
+}
+
+func stringNode(value string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
+}
+
+// interpolateDefaults replaces $$ and ${NAME:-default}. isKnown is false if text has a variable without a default.
+func interpolateDefaults(text string) (value string, isKnown bool) {
+	isKnown = true
+	value = os.Expand(text, func(expression string) string {
+		if expression == "$" {
+			return "$"
+		}
+		name, fallback, hasDefault := strings.Cut(expression, "-")
+		isKnown = isKnown && hasDefault && !strings.ContainsAny(name, "?+") && !strings.Contains(fallback, "$")
+		return fallback
+	})
+	return value, isKnown
+}
+
+// checkComposeSettings warns about the keys of a function's service that do not work with its labels.
+func (r *Report) checkComposeSettings(servicesNode *yaml.Node) {
+	for i := 0; i+1 < len(servicesNode.Content); i += 2 {
+		name := servicesNode.Content[i].Value
+		service := servicesNode.Content[i+1]
+		labels := mappingValue(service, "labels")
+		if labels == nil || !function.IsFunction(decodeStringMap(labels)) {
+			continue
+		}
+		spec, _ := function.Parse(name, decodeStringMap(labels))
+		if restart := mappingValue(service, "restart"); restart != nil && restart.Value == "always" && spec.Group != nil {
+			r.addWarning(restart.Line, name, function.RestartAlwaysWarning)
+		}
+		switch mode := mappingValue(service, "network_mode"); {
+		case mode == nil:
+		case mode.Value == "host":
+			r.addWarning(mode.Line, name, function.HostNetworkWarning)
+		case spec.Port == 0 && (strings.HasPrefix(mode.Value, "service:") || strings.HasPrefix(mode.Value, "container:")):
+			r.addWarning(mode.Line, name, function.BorrowedNetworkWarning)
+		}
+	}
+}
 
 // checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
 // function lists them in depends_on. Such a service connects to the function directly, which neither wakes it
@@ -44,20 +110,19 @@ func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 }
 
 // decodeStringMap decodes a YAML mapping, or a list of name or name=value entries; Compose allows both forms.
-// A value that is not a scalar becomes "".
+// A value that is null or not a scalar becomes "".
 func decodeStringMap(n *yaml.Node) map[string]string {
 	values := map[string]string{}
-	var list []string
-	var mapping map[string]yaml.Node
-	if n.IsZero() || n.Decode(&list) != nil && n.Decode(&mapping) != nil {
-		return values
-	}
-	for _, item := range list {
-		name, value, _ := strings.Cut(item, "=")
-		values[name] = value
-	}
-	for name := range mapping {
-		values[name] = mapping[name].Value
+	for i, child := range n.Content {
+		switch {
+		case n.Kind == yaml.SequenceNode:
+			name, value, _ := strings.Cut(child.Value, "=")
+			values[name] = value
+		case i%2 == 0:
+			values[child.Value] = ""
+		case child.Tag != "!!null":
+			values[n.Content[i-1].Value] = child.Value
+		}
 	}
 	return values
 }
