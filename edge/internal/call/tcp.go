@@ -71,7 +71,7 @@ func describeTCPError(err error, timeout time.Duration) error {
 	case errors.Is(err, quota.ErrFull):
 		remedy = "raise EDGE_MAX_UPGRADED, which limits TCP connections and WebSockets"
 	case errors.Is(err, quota.ErrCallerLimit):
-		remedy = "raise EDGE_CALLER_PERCENT, or add the caller to EDGE_INTERNAL_CIDRS"
+		remedy = "raise EDGE_CALLER_PERCENT"
 	case errors.Is(err, replica.ErrTooManyPending):
 		remedy = "raise EDGE_PARKED_PER_FUNCTION or EDGE_PARKED_TOTAL"
 	case errors.Is(err, replica.ErrWaitTimeout):

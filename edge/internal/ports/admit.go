@@ -10,7 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-var errNotAdmitted = errors.New("is not an internal caller; to admit it, add its address to SlimFaas/TcpAllowFrom")
+// errNotAdmitted must fit into maxReasonBytes together with an address.
+var errNotAdmitted = errors.New("is not an internal caller; add it to SlimFaas/TcpAllowFrom; " +
+	"if it is Docker's gateway, which relays IPv6 outsiders too, first publish the port on 127.0.0.1 only")
 
 // serveTCP admits and forwards a connection to a TCP port.
 func (m *Manager) serveTCP(c *net.TCPConn, g *grant) {

@@ -214,7 +214,7 @@ func (m *Manager) serve(c *net.TCPConn, g *grant) {
 func describeListenError(err error) string {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return "another process is using the port; stop that process, or choose another port"
+		return "another process is using the port, possibly one of SlimFaas; choose another port"
 	case errors.Is(err, syscall.EACCES):
 		return "the edge has no permission to listen on the port; choose one above 1023"
 	}

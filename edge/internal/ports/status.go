@@ -23,25 +23,25 @@ const (
 	dropRetention       = 10 * time.Minute
 )
 
-// dropNoticeInterval is the minimum time between two log lines and immediate reports about dropped connections. The
-// periodic reports carry the others.
+// dropNoticeInterval is the minimum time between two log lines and immediate reports about a port's dropped
+// connections. The periodic reports carry the others.
 const dropNoticeInterval = time.Second
 
 // status is what the edge reports about its ports. All maps are keyed by port.
 type status struct {
-	mu               sync.Mutex // guards the fields below
-	open             map[int]grant
-	failed           map[int]string
-	lastDrops        map[int]drop
-	dropCounts       map[string]uint64 // by dropReason
-	lastDropNoticeAt time.Time
-	isWithdrawn      bool
+	mu          sync.Mutex // guards the fields below
+	open        map[int]grant
+	failed      map[int]string
+	lastDrops   map[int]drop
+	dropCounts  map[string]uint64 // by dropReason
+	isWithdrawn bool
 }
 
 // drop is a connection that was closed without being forwarded.
 type drop struct {
-	reason string
-	at     time.Time
+	reason    string
+	at        time.Time
+	noticedAt time.Time // of the last log line about the port
 }
 
 // update replaces the open and failed ports, logs the differences, and reports whether there were any.
@@ -75,13 +75,14 @@ func (s *status) recordDrop(port int, err error, now time.Time) (shouldNotify bo
 	}
 	s.dropCounts[dropReason(err)]++
 	previous := s.lastDrops[port]
-	s.lastDrops[port] = drop{err.Error(), now}
-	isRepeat := previous.reason == err.Error() && now.Sub(previous.at) < time.Minute
-	if isRepeat || now.Sub(s.lastDropNoticeAt) < dropNoticeInterval {
-		return false
+	current := drop{reason: err.Error(), at: now, noticedAt: previous.noticedAt}
+	isRepeat := previous.reason == current.reason && now.Sub(previous.at) < time.Minute
+	shouldNotify = !isRepeat && now.Sub(previous.noticedAt) >= dropNoticeInterval
+	if shouldNotify {
+		current.noticedAt = now
 	}
-	s.lastDropNoticeAt = now
-	return true
+	s.lastDrops[port] = current
+	return shouldNotify
 }
 
 // dropReason classifies the error of a dropped connection for the metrics.
