@@ -131,6 +131,9 @@ func describeIdleHold(d *Decision, check *function.IdleCheck, state ReplicaIdleS
 	case IdleUnsupported:
 		d.Reason = "its idle check cannot run: " + state.Reason
 		d.WhatWouldChangeIt = "stays awake until cpuBelow is removed from " + function.AnnotationIdleCheck
+		if check.HasUnknownField {
+			d.WhatWouldChangeIt = "stays awake until " + function.AnnotationIdleCheck + " is corrected"
+		}
 	default:
 		d.Reason = "waiting for its idle check"
 	}

@@ -50,6 +50,9 @@ type Checker struct {
 func (c Checker) Check(
 	ctx context.Context, name string, replica *orchestrator.Replica, check *function.IdleCheck,
 ) decide.IdleResult {
+	if check.HasUnknownField {
+		return decide.IdleResult{Outcome: decide.IdleUnsupported, Reason: "it has an unknown field"}
+	}
 	result := decide.IdleResult{Outcome: decide.IdlePassed}
 	if check.CPUBelow > 0 {
 		result = c.checkCPU(ctx, name, replica, check)

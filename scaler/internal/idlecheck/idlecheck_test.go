@@ -147,3 +147,14 @@ func TestCPUBelow(t *testing.T) {
 		}
 	})
 }
+
+func TestMisspeltFieldNeverMeansIdle(t *testing.T) {
+	t.Parallel()
+	spec, _ := function.Parse("f", map[string]string{function.AnnotationIdleCheck: `{"cpuBelow": "5%", "Path": "/"}`})
+	checker := idlecheck.Checker{CPU: steadyCPU{time.Now(), 0, nil}}
+	var state decide.ReplicaIdleState
+	state.Record(time.Now(), checker.Check(t.Context(), "f", &orchestrator.Replica{}, spec.IdleCheck))
+	if state.MayStop(time.Now().Add(24*time.Hour), spec.IdleCheck) {
+		t.Errorf("the replica may stop: %+v", state)
+	}
+}
