@@ -269,7 +269,10 @@ func (h *Handler) ServeAwaitReady(
 		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
-		} else if len(info.Function.UsableReplicas()) == 0 { // if a replica is ready, the error only means that it is busy
+		} else if errors.Is(err, replica.ErrUnreachable) {
+			err = h.Waker.AwaitReportedReady(r.Context(), info.Function, info.QuotaKey(), wait)
+		}
+		if err != nil && len(info.Function.UsableReplicas()) == 0 { // with a ready replica, an error means that it is busy
 			h.writeNoReplicaError(w, info, wait, err)
 			return
 		}

@@ -59,8 +59,10 @@ func (h *Handler) writeNoReplicaError(
 		p = httpapi.PausedProblem(f, info)
 	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "Invalid function configuration"
-		p.Detail = f.Name() + " cannot start because its annotations are invalid. GET /explain/" + f.Name() + " lists each " +
-			"invalid annotation and the expected value."
+		p.Detail = f.Name() + " cannot start because its configuration is invalid. GET /explain/" + f.Name() +
+			" lists each problem and how to fix it."
+	case errors.Is(err, replica.ErrUnreachable):
+		p = httpapi.UnreachableProblem(f)
 	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title, p.RetryAfter = "Function fails to start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out on each of its recent starts. SlimFaas keeps restarting it"

@@ -81,13 +81,14 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		for _, port := range portview.FromGrants(f.Record().GetPorts()) {
 			in.Ports = append(in.Ports, health.FunctionPort{Function: f.Name(), Port: port})
 		}
+		in.AmbiguousNames = append(in.AmbiguousNames, f.Record().GetAmbiguousNames()...)
 		if count := f.Record().GetWakeLoop(); count > 0 {
 			in.WakeLoops = append(in.WakeLoops, health.WakeLoop{Function: f.Name(), Count: count})
 		}
 		switch {
 		case f.Paused():
 			in.Paused++
-		case len(f.UsableReplicas()) > 0:
+		case len(f.UsableReplicas()) > 0, f.Record().GetUnreachable() != "" && !f.StartHistory().ReadySince.IsZero():
 			in.Ready++
 		case f.Record().GetWanted() > 0:
 			in.Starting++

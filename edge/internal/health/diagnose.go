@@ -25,6 +25,7 @@ const (
 	NoTrustedProxy      Kind = "no-trusted-proxy"
 	UnresolvedProxy     Kind = "unresolved-proxy"
 	RelayBypassesRule   Kind = "relay-bypasses-rule"
+	AmbiguousDNSName    Kind = "ambiguous-dns-name"
 	KeepsWaking         Kind = "wake-loop"
 )
 
@@ -65,6 +66,8 @@ type Installation struct {
 	Ready, Starting, Asleep, Paused int
 	// Ports are the edge ports of all functions.
 	Ports []FunctionPort
+	// AmbiguousNames are those of all functions' records, so a name may occur repeatedly.
+	AmbiguousNames []*wire.AmbiguousName
 	// WakeLoops are the functions that never stay asleep.
 	WakeLoops []WakeLoop
 }
@@ -118,6 +121,9 @@ func Diagnose(in *Installation, now time.Time) []Check {
 	}
 	if check, ok := checkProxyNames(in); ok {
 		results = append(results, check)
+	}
+	if len(in.AmbiguousNames) > 0 {
+		results = append(results, checkDNSNames(in.AmbiguousNames))
 	}
 	if check, ok := checkTCPPorts(in); ok {
 		results = append(results, check)

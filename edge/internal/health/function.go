@@ -113,9 +113,9 @@ func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	return Issue{
-		Kind: InvalidAnnotations, Severity: Critical, Text: f.Name + " has invalid annotations.",
+		Kind: InvalidAnnotations, Severity: Critical, Text: f.Name + " has an invalid configuration.",
 		Reason: formatDetail("", f.AnnotationErrors),
-		Remedy: fmt.Sprintf("Correct the annotations. Run `slimfaas explain %s` to list all errors.", f.Name),
+		Remedy: fmt.Sprintf("Correct it. Run `slimfaas explain %s` to list all errors.", f.Name),
 	}, true
 }
 

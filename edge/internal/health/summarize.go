@@ -32,7 +32,7 @@ func Summarize(issues []Issue) []Issue {
 // is the number of issues that were merged.
 var mergedTextFormats = map[Kind]string{
 	Crashing:           "%d functions are crashing.",
-	InvalidAnnotations: "%d functions have invalid annotations.",
+	InvalidAnnotations: "%d functions have an invalid configuration.",
 	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
 	SlowStart:          "%d functions are not ready.",
 	CallsStuck:         "Calls to %d functions are stuck.",

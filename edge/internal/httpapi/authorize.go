@@ -29,7 +29,7 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *RequestInf
 		return false
 	}
 	warnIfIdempotencyKeyIgnored(w, r, info)
-	return true
+	return checkReachable(w, info)
 }
 
 // authorizeRoute decides the action that the request's route names.

@@ -16,6 +16,8 @@ var (
 	ErrFunctionRemoved = errors.New("the function was removed")
 	// ErrInvalidConfig means that the function's annotations are invalid, so no scaler starts it.
 	ErrInvalidConfig = errors.New("the function's configuration is invalid")
+	// ErrUnreachable means that the function runs where edges cannot connect to it.
+	ErrUnreachable = errors.New("the function is unreachable")
 	// ErrCrashLoop means that the function crashes at every start.
 	ErrCrashLoop = errors.New("the function is in a crash loop")
 )

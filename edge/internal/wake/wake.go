@@ -10,6 +10,7 @@ package wake
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -136,8 +137,8 @@ func (w *Waker) RetryPending(f *replica.Function) {
 
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
-// replica.ErrTooManyPending, ErrWaitTimeout, ErrFunctionRemoved, ErrInvalidConfig, ErrCrashLoop and
-// ErrPaused.
+// replica.ErrTooManyPending, ErrWaitTimeout, ErrFunctionRemoved, ErrInvalidConfig, ErrCrashLoop,
+// ErrUnreachable and ErrPaused.
 func (w *Waker) Acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
@@ -172,6 +173,9 @@ func (w *Waker) acquire(
 	}
 	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
+	}
+	if reason := f.Record().GetUnreachable(); reason != "" {
+		return nil, replica.WaitTimes{}, fmt.Errorf("%w: %s", replica.ErrUnreachable, reason)
 	}
 	configErrors := f.Record().GetProblems()
 	if len(configErrors) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {

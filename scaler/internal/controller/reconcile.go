@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -202,6 +203,7 @@ func (t *leaderTerm) decisionInputs(
 			LastWakeRequestAt: lastWakeAt[name],
 			ReplicaOverride:   t.queueState.overrides[name],
 			DeployedAt:        fn.DeployedAt,
+			BusyReason:        fn.BusyReason, SetupError: cmp.Or(fn.SetupErrors...),
 		}
 		// Paused means that an operator holds the function at zero replicas. It is unrelated to freezing a
 		// container.

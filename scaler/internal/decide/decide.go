@@ -62,8 +62,8 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 	if f.HasInvalidConfig {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
-			Reason:            "it has invalid annotations, so SlimFaas does not scale it",
-			WhatWouldChangeIt: "scaling resumes when the annotations are fixed",
+			Reason:            cmp.Or(f.SetupError, "it has invalid annotations, so SlimFaas does not scale it"),
+			WhatWouldChangeIt: "scaling resumes when that is fixed",
 		}
 	}
 	if f.ExternallyManaged {

@@ -136,6 +136,11 @@ func TestDecideOneFunction(t *testing.T) {
 			f.RequestedReplicas, f.OpenCalls.InFlight, f.LastKnownActivityAt = 1, 1, ago(time.Hour)
 		},
 			1, decide.NoChange, "in progress", time.Time{}},
+		"a command keeps it awake": {func(f *decide.Function) {
+			f.RequestedReplicas, f.BusyReason = 1, "docker exec"
+		}, 1, decide.NoChange, "docker exec", time.Time{}},
+		"a command does not undo a stop": {func(f *decide.Function) { f.BusyReason = "docker exec" },
+			0, decide.NoChange, function.ReasonAsleep, time.Time{}},
 		"an open stream keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.OpenCalls.Streams = 1, 1
 		}, 1, decide.NoChange, "an open stream or WebSocket", time.Time{}},

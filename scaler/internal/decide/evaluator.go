@@ -102,6 +102,10 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 	if cause := ev.workCause(f); cause != "" {
 		return cause
 	}
+	_, isPinned := f.activeOverride(ev.now)
+	if isForced := isPinned && f.ReplicaOverride.Force; f.BusyReason != "" && f.RequestedReplicas > 0 && !isForced {
+		return f.BusyReason
+	}
 	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {
 		return "its trigger " + trigger + " requests replicas"
 	}
@@ -276,6 +280,8 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 			warnings = append(warnings,
 				"DependsOn lists "+name+", which is paused: this function cannot start until that one is resumed")
 			unready = append(unready, name)
+		case dep.SetupError != "":
+			warnings = append(warnings, "DependsOn lists "+name+", which cannot start and is treated as ready")
 		case dep.HasInvalidConfig:
 			warnings = append(warnings, "DependsOn lists "+name+", which has invalid annotations and is treated as ready")
 		case dep.ExitedSuccessfully:

@@ -55,6 +55,10 @@ type Function struct {
 	UnreadySince time.Time
 	// StartTimeout is how long a start may take. Zero means defaultStartTimeout.
 	StartTimeout time.Duration
+	// BusyReason describes work in its replicas that the orchestrator reports, such as a `docker exec`, or is empty.
+	BusyReason string
+	// SetupError is the orchestrator's reason for HasInvalidConfig, if it has one.
+	SetupError string
 	// SchedulingFailure is why the orchestrator cannot schedule a replica, or empty.
 	SchedulingFailure string
 

@@ -353,9 +353,9 @@ func (p *groupPass) hasWork(holder *Member) bool {
 	return p.hasWaitingWork(holder, p.turn.readyAt) || slices.ContainsFunc(p.usersOf(holder), hasRunningWork)
 }
 
-// hasRunningWork reports whether f has requests in progress, or standing connections that are not silent.
+// hasRunningWork reports whether f has requests or commands in progress, or standing connections that are not silent.
 func hasRunningWork(f *Function) bool {
-	return f.RunningRequests() > 0 || f.OpenCalls.Standing > f.OpenCalls.Silent
+	return f.RunningRequests() > 0 || f.OpenCalls.Standing > f.OpenCalls.Silent || f.BusyReason != ""
 }
 
 // RunningRequests returns the number of requests and async attempts in progress.

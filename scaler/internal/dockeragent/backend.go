@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/container"
 
@@ -74,6 +75,7 @@ func (d *Driver) publishWorkload(w *workload) {
 	}
 	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
 	d.resolveDependsOn(w, state.Annotations)
+	d.dependOnNetworkOwner(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
 	state.Project = w.project
 	state.Alias = d.names[w.service()].Alias()
@@ -81,6 +83,9 @@ func (d *Driver) publishWorkload(w *workload) {
 		state.ClaimedName = w.name
 	}
 	d.recordSleep(w, &state)
+	state.Busy = d.busyReason(w, time.Now())
+	state.AmbiguousNames = d.ambiguousNamesOf(w)
+	d.describeReachability(w, &state)
 	if !d.publishedState.Publish(state) {
 		return
 	}
@@ -175,6 +180,10 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		published.State = wire.LocalStopping
 	case plan.Waiting, plan.Uncreatable:
 		published.Host, published.Port = "", 0
+	}
+	if info.borrowsNetwork() {
+		published.SharedHost = published.Host
+		published.Host = ""
 	}
 	return published
 }

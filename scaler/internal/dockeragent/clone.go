@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // composeNumberBase is added to the Compose container number of a clone (a copy of a user's container that
@@ -32,7 +33,11 @@ type containerSpec struct {
 
 // unclonableReason returns why a container cannot be cloned, or "" if it can.
 func (info *containerInfo) unclonableReason() string {
-	if strings.EqualFold(strings.TrimSpace(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
+	if info.borrowsNetwork() || info.inspected.HostConfig.NetworkMode.IsHost() {
+		return "it is not scaled beyond the replicas that you started, because with its network_mode: " +
+			"all replicas would listen on the same address"
+	}
+	if strings.EqualFold(typed.Unquote(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
 		return ""
 	}
 	for _, m := range info.inspected.Mounts {

@@ -51,6 +51,11 @@ type containerInfo struct {
 	// addresses are those on all networks shared with the edges, while it is running or paused.
 	addresses []string
 
+	// unreachable says why edges cannot call it even while it runs. It is empty if they can.
+	unreachable string
+	// networkOwner is the container whose network it borrows, if any.
+	networkOwner *container.InspectResponse
+
 	address string // on a network shared with the edges; empty if there is none, or it is not running
 	port    int    // the port to which function calls are sent; 0 if unknown
 	health  healthStatus
@@ -74,14 +79,14 @@ type containerInfo struct {
 }
 
 // newContainerInfo derives a containerInfo from c. networks are those that the edges are on, in order of
-// preference; nil means all.
-func newContainerInfo(c *container.InspectResponse, networks []string) *containerInfo {
+// preference; nil means all. networkOwner may be nil.
+func newContainerInfo(c, networkOwner *container.InspectResponse, networks []string) *containerInfo {
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
 	info := &containerInfo{
 		project: labels[composeProject], functionName: functionName(labels, name),
-		namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
-		labels:    labels, createdAt: parseEngineTime(c.Created), inspected: c, image: c.Config.Image,
+		namespace: cmp.Or(labels[labelNamespace], defaultNamespace), networkOwner: networkOwner,
+		labels: labels, createdAt: parseEngineTime(c.Created), inspected: c, image: c.Config.Image,
 	}
 	info.state = plan.Container{
 		ID: c.ID, Name: name, IsClone: labels[labelCloneOf] != "", SettingsHash: labels[labelSettingsHash],
@@ -94,9 +99,15 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
 	}
-	info.choosePort()
-	info.readHealth()
 	info.findAddress(networks)
+	if info.unreachable == "" {
+		info.choosePort()
+	}
+	info.readHealth()
+	info.checkNetworkOwner()
+	if c.HostConfig.RestartPolicy.IsAlways() && typed.Unquote(labels[function.AnnotationExclusiveGroup]) != "" {
+		info.warnings = append(info.warnings, function.RestartAlwaysWarning)
+	}
 	if c.HostConfig.AutoRemove && !info.pausesToSleep() {
 		info.problems = append(info.problems,
 			"Docker removes it when it stops, so it could never wake again; start it without --rm")
@@ -165,9 +176,8 @@ func (info *containerInfo) choosePort() {
 	}
 	slices.Sort(ports)
 	slices.Sort(publishedPorts)
-	labelPort, err := strconv.Atoi(strings.TrimSpace(info.labels[function.AnnotationPort]))
-	switch {
-	case err == nil && labelPort > 0 && labelPort < 1<<16:
+	switch labelPort := info.portFromLabel(); {
+	case labelPort > 0:
 		info.port = labelPort
 	case len(ports) == 0:
 		info.addWarning(`it exposes no port, so it cannot be called; add to its service: expose: ["8080"]`)
@@ -185,6 +195,12 @@ func (info *containerInfo) choosePort() {
 	}
 }
 
+// portFromLabel returns SlimFaas/Port, or 0 if it is absent or invalid.
+func (info *containerInfo) portFromLabel() int {
+	spec, _ := function.Parse(info.functionName, info.labels)
+	return spec.Port
+}
+
 func joinPorts(ports []int) string {
 	fields := make([]string, 0, len(ports))
 	for _, port := range ports {
@@ -198,7 +214,10 @@ func joinPorts(ports []int) string {
 func (info *containerInfo) readHealth() {
 	spec, _ := function.Parse(info.functionName, info.labels)
 	info.probeEarly = spec.ProbeEarly
-	if spec.Health != nil {
+	if spec.Health != nil && !spec.Health.None && info.unreachable != "" {
+		info.addWarning("%s is ignored, because %s; give its service a healthcheck: instead",
+			function.AnnotationHealth, info.unreachable)
+	} else if spec.Health != nil {
 		info.probe, info.isProbeFromLabel = spec.Health, true
 	}
 	check := info.inspected.Config.Healthcheck
@@ -255,28 +274,6 @@ var (
 // maxHealthOutputBytes is how much of a health check's output is kept.
 const maxHealthOutputBytes = 200
 
-// findAddress sets the address from the first network shared with the edges, or records a problem if there is
-// none.
-func (info *containerInfo) findAddress(networks []string) {
-	addresses, isAttached := addressesOnNetworks(info.inspected, networks)
-	if info.state.Status == plan.Running {
-		info.address = firstOrEmpty(addresses)
-	}
-	if info.state.Status == plan.Running || info.state.Status == plan.Paused {
-		info.addresses = addresses
-	}
-	networksYAML := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
-	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
-		info.problems = append(info.problems, fmt.Sprintf(
-			"it has no IP address of its own; remove network_mode: from its service, and add: %s", networksYAML))
-	} else if !isAttached {
-		info.problems = append(info.problems,
-			fmt.Sprintf("it shares no network with SlimFaas; add to its service: %s, "+
-				"and if another project created that network, declare it under the top-level networks: with external: true",
-				networksYAML))
-	}
-}
-
 // addressesOnNetworks returns a container's addresses on networks, in their order; nil means all its networks.
 // isAttached reports whether it is attached to any of them.
 func addressesOnNetworks(c *container.InspectResponse, networks []string) (addresses []string, isAttached bool) {
@@ -302,7 +299,14 @@ func addressesOnNetworks(c *container.InspectResponse, networks []string) (addre
 
 // pausesToSleep reports whether the container is paused rather than stopped when it sleeps.
 func (info *containerInfo) pausesToSleep() bool {
-	return strings.EqualFold(strings.TrimSpace(info.labels[function.AnnotationSleepMode]), "pause")
+	if owner := info.networkOwner; owner != nil && isFunction(owner.Config.Labels) && !asksToPause(owner.Config.Labels) {
+		return false // it would lose its network when the owner stops
+	}
+	return asksToPause(info.labels)
+}
+
+func asksToPause(labels map[string]string) bool {
+	return strings.EqualFold(typed.Unquote(labels[function.AnnotationSleepMode]), "pause")
 }
 
 func firstOrEmpty(names []string) string {

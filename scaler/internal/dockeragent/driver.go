@@ -64,6 +64,7 @@ type Driver struct {
 	wg               sync.WaitGroup
 	requestSlots     chan struct{} // semaphore for mutating engine requests
 	healthCheckSlots chan struct{} // semaphore for health checks
+	networkCache     networkCache
 
 	mu                  sync.Mutex // guards the fields below; only saveNames blocks while it is held
 	rootCtx             context.Context
@@ -75,10 +76,12 @@ type Driver struct {
 	workloadByContainer map[string]*workload // by container ID
 	workloadByName      map[string]*workload // by function name
 	refreshLocks        map[string]*refreshLock
-	dependents          map[string]dependentService // by container ID
-	restoredStopCauses  map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
-	savedStopCauses     map[string]plan.StopCause   // the same, as last written to the state file
-	savedStartTimes     map[string]time.Time        // start times in the state file, by container ID; see savedState
+	services            map[string]*serviceContainer // by container ID
+	ambiguousNames      []wire.LocalAmbiguousName    // among the services
+	execs               map[string]execSession       // by exec ID
+	restoredStopCauses  map[string]plan.StopCause    // why containers had stopped, by ID, as loaded from the state file
+	savedStopCauses     map[string]plan.StopCause    // the same, as last written to the state file
+	savedStartTimes     map[string]time.Time         // start times in the state file, by container ID; see savedState
 
 	names           names.Registry
 	savedNames      []names.Entry // as last written to the names file
@@ -117,7 +120,8 @@ func New(o Options) (*Driver, error) {
 		healthCheckSlots:  make(chan struct{}, maxConcurrentChecks),
 		engineUnreachable: true,
 		stopHistory:       stopHistory{},
-		dependents:        map[string]dependentService{},
+		services:          map[string]*serviceContainer{},
+		execs:             map[string]execSession{},
 		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{},
 		workloadByName: map[string]*workload{},
 		refreshLocks:   map[string]*refreshLock{},
@@ -156,6 +160,9 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	before := d.publishedState.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
+	}
+	if reason := d.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
+		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, localapi.ErrInvalid, reason)
 	}
 	shouldApply, err := d.publishedState.AdmitScale(s)
 	if shouldApply {
@@ -312,7 +319,7 @@ func (d *Driver) executeAction(
 	}
 	switch a.Kind {
 	case plan.Start:
-		return a.ID, d.engine.startContainer(ctx, a.ID)
+		return a.ID, target.explainStartError(d.engine.startContainer(ctx, a.ID))
 	case plan.Stop:
 		return a.ID, d.engine.stopContainer(ctx, a.ID, target.inspected.Config)
 	case plan.Kill:

@@ -261,7 +261,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 		}
 	})
 	cloneSettingsHash := func() string {
-		return newContainerInfo(env.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+		return newContainerInfo(env.inspect(id), nil, nil).cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
 	hashBeforeStart := cloneSettingsHash()
 	env.startAgent()

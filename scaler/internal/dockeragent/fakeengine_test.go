@@ -39,9 +39,10 @@ func newDriverWithFakeEngine(t *testing.T, engine http.HandlerFunc) *Driver {
 func runningContainerFixture() *container.InspectResponse {
 	startedAt := time.Now().Add(-time.Hour).Format(time.RFC3339Nano)
 	return &container.InspectResponse{
-		ID: "shop", Name: "/shop", HostConfig: &container.HostConfig{}, NetworkSettings: &container.NetworkSettings{},
-		Config: &container.Config{Labels: map[string]string{labelFunction: "true"}, StopSignal: "SIGWINCH"},
-		State:  &container.State{Status: container.StateRunning, StartedAt: startedAt},
+		ID: "shop", Name: "/shop", HostConfig: &container.HostConfig{},
+		NetworkSettings: &container.NetworkSettings{Networks: map[string]*network.EndpointSettings{"bridge": {}}},
+		Config:          &container.Config{Labels: map[string]string{labelFunction: "true"}, StopSignal: "SIGWINCH"},
+		State:           &container.State{Status: container.StateRunning, StartedAt: startedAt},
 	}
 }
 
@@ -55,7 +56,7 @@ func newEventFixture(t *testing.T) eventFixture {
 	t.Helper()
 	fixture := eventFixture{newDriverWithFakeEngine(t, http.NotFound), runningContainerFixture()}
 	fixture.engineUnreachable = false
-	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil), true)
+	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil, nil), true)
 	return fixture
 }
 
@@ -81,7 +82,7 @@ func (fixture eventFixture) sendEvents(id string, age time.Duration, actions str
 		fixture.wg.Wait()
 		if id == "shop" && action == "die" {
 			fixture.shop.State.Status, fixture.shop.State.FinishedAt = container.StateExited, at.Format(time.RFC3339Nano)
-			fixture.updateContainer(id, newContainerInfo(fixture.shop, nil), false)
+			fixture.updateContainer(id, newContainerInfo(fixture.shop, nil, nil), false)
 		}
 	}
 }
@@ -224,7 +225,7 @@ func TestIPv6OnlyNetwork(t *testing.T) {
 	shop.NetworkSettings.Networks = map[string]*network.EndpointSettings{
 		"six": {GlobalIPv6Address: netip.MustParseAddr("fd00::5")},
 	}
-	if got := newContainerInfo(shop, nil).address; got != "fd00::5" {
+	if got := newContainerInfo(shop, nil, nil).address; got != "fd00::5" {
 		t.Errorf("address = %q", got)
 	}
 }
@@ -247,7 +248,7 @@ func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
 		shop := runningContainerFixture()
 		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
 		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", healthCommand + " " + server.URL}}
-		info := newContainerInfo(shop, nil)
+		info := newContainerInfo(shop, nil, nil)
 		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.probe); (err == nil) != wantPass {
 			t.Errorf("%s: %v", healthCommand, err)
 		}

@@ -6,7 +6,7 @@ func TestWorkloadHasImage(t *testing.T) {
 	t.Parallel()
 	fixture := newEventFixture(t)
 	fixture.shop.Config.Image = "shop:2"
-	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil), true)
+	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil, nil), true)
 	if len(fixture.workloads) != 1 {
 		t.Fatalf("%d workloads", len(fixture.workloads))
 	}

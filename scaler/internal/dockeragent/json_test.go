@@ -39,9 +39,7 @@ func exitedContainer(name string) *containerInfo {
 	c.State = &container.State{
 		Status: container.StateExited, StartedAt: "2026-01-02T03:04:05Z", FinishedAt: "2026-01-02T04:04:05Z",
 	}
-	info := newContainerInfo(c, nil)
-	info.problems = nil // the container has no network
-	return info
+	return newContainerInfo(c, nil, nil)
 }
 
 // Scalers of other releases read these watch events and API responses, so their JSON must not change.

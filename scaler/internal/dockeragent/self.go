@@ -65,5 +65,8 @@ func (d *Driver) followOwnNetworks(ctx context.Context, e *events.Message) error
 		return err
 	}
 	d.runs.functionsChanged.Send() // makes it inspect every run
-	return d.syncAll(ctx, false)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refreshMatching(ctx, func(*containerInfo) bool { return true })
+	return nil
 }

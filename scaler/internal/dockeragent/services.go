@@ -2,85 +2,120 @@ package dockeragent
 
 import (
 	"context"
+	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// dependentService is a Compose service that has depends_on and is neither a function nor a job. It is tracked only
-// to warn that a function it depends on may sleep.
-type dependentService struct {
-	project, service string
-	dependsOn        []string // service names
+// serviceContainer is a container of any Compose service, function or not. The agent tracks them to know who connects
+// to a function directly, and which DNS names projects share.
+type serviceContainer struct {
+	name, project, service string
+	state                  container.ContainerState
+	// dependsOn names the services that it uses without waking them. It is empty for functions, jobs and SlimFaas.
+	dependsOn []string
+	aliases   map[string][]string // by network
 }
 
-// dependentFromLabels returns the service that a container belongs to. ok is false if it is not a
-// dependentService.
-func dependentFromLabels(image string, labels map[string]string) (dep dependentService, ok bool) {
-	if labels[composeDependsOn] == "" || labels[composeOneOff] == "True" ||
-		isFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(image) {
-		return dep, false
-	}
-	dep = dependentService{project: labels[composeProject], service: labels[composeService]}
-	for entry := range strings.SplitSeq(labels[composeDependsOn], ",") {
-		service, _, _ := strings.Cut(entry, ":")
-		dep.dependsOn = append(dep.dependsOn, service)
-	}
-	return dep, true
+func isServiceContainer(labels map[string]string) bool {
+	return labels[composeService] != "" && labels[composeOneOff] != "True"
 }
 
-// refreshDependents replaces d.dependents with the dependent services of all containers that Docker lists. An
-// error is only logged, because the list is used for nothing but warnings.
-func (d *Driver) refreshDependents(ctx context.Context) {
-	containers, err := d.engine.listByLabels(ctx, composeDependsOn)
+func newServiceContainer(info *containerInfo) *serviceContainer {
+	s := &serviceContainer{
+		name: info.state.Name, project: info.project, service: info.labels[composeService],
+		state: info.inspected.State.Status, aliases: map[string][]string{},
+	}
+	for name, endpoint := range info.inspected.NetworkSettings.Networks {
+		s.aliases[name] = slices.Sorted(slices.Values(endpoint.Aliases))
+	}
+	if isFunction(info.labels) || job.IsJob(info.labels) || function.IsSlimFaasImage(info.image) {
+		return s
+	}
+	for entry := range strings.SplitSeq(info.labels[composeDependsOn], ",") {
+		if service, _, _ := strings.Cut(entry, ":"); service != "" {
+			s.dependsOn = append(s.dependsOn, service)
+		}
+	}
+	return s
+}
+
+// servicesToInspect returns the containers of Compose services that are new, changed or gone.
+func (d *Driver) servicesToInspect(ctx context.Context) (ids []string, err error) {
+	list, err := d.engine.listByLabels(ctx, composeService)
 	if err != nil {
-		d.opts.Log.Debug("services with depends_on not listed", "err", err)
-		return
+		return nil, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clear(d.dependents)
-	for i := range containers {
-		if dep, ok := dependentFromLabels(containers[i].Image, containers[i].Labels); ok {
-			d.dependents[containers[i].ID] = dep
+	unlisted := maps.Clone(d.services)
+	for i := range list {
+		c := &list[i]
+		delete(unlisted, c.ID)
+		if known := d.services[c.ID]; isServiceContainer(c.Labels) && (known == nil || !known.matchesListing(c)) {
+			ids = append(ids, c.ID)
 		}
 	}
+	return slices.AppendSeq(ids, maps.Keys(unlisted)), nil
 }
 
-// updateDependentsFromEvent keeps d.dependents current between two calls of refreshDependents, by applying a
-// container's create or destroy event. The caller holds d.mu.
-func (d *Driver) updateDependentsFromEvent(e *events.Message) {
-	dep, ok := dependentFromLabels(e.Actor.Attributes["image"], e.Actor.Attributes)
-	switch {
-	case ok && e.Action == events.ActionDestroy:
-		delete(d.dependents, e.Actor.ID)
-	case ok && e.Action == events.ActionCreate:
-		d.dependents[e.Actor.ID] = dep
-	default:
-		return
+func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
+	return s.state == listed.State && listed.NetworkSettings != nil &&
+		maps.EqualFunc(s.aliases, listed.NetworkSettings.Networks,
+			func([]string, *network.EndpointSettings) bool { return true })
+}
+
+// updateService stores a container's state if it belongs to a Compose service, and reports whether that may change the
+// published state of other containers' functions. info is nil if the container is gone. The caller holds d.mu.
+func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions bool) {
+	var before, after serviceContainer
+	if known := d.services[id]; known != nil {
+		before = *known
 	}
-	for _, w := range d.workloads {
-		if w.project == dep.project {
-			d.publishWorkload(w)
+	delete(d.services, id)
+	if info != nil && isServiceContainer(info.labels) {
+		d.services[id] = newServiceContainer(info)
+		after = *d.services[id]
+	}
+	affectsFunctions = before.state != after.state && len(before.dependsOn)+len(after.dependsOn) > 0
+	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
+		names := findAmbiguousNames(d.services)
+		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)
+		d.ambiguousNames = names
+	}
+	return affectsFunctions
+}
+
+// dependentServices returns the services that name w in depends_on and are not functions. The caller holds d.mu.
+func (d *Driver) dependentServices(w *workload, onlyRunning bool) (names []string) {
+	primary := w.primaryContainer()
+	for _, s := range d.services {
+		isRunning := s.state == container.StateRunning || s.state == container.StateRestarting
+		if s.project == w.project && (isRunning || !onlyRunning) &&
+			slices.Contains(s.dependsOn, primary.labels[composeService]) {
+			names = append(names, s.service)
 		}
 	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // dependentWarnings returns a warning for each service that depends on w and would break while it sleeps. The
 // caller holds d.mu.
 func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 	primary := w.primaryContainer()
-	if primary == nil {
+	if primary == nil || primary.unreachable != "" { // such a service keeps an unreachable function awake
 		return nil
 	}
-	for _, dep := range d.dependents {
-		if dep.project == w.project && slices.Contains(dep.dependsOn, primary.labels[composeService]) {
-			warnings = append(warnings, function.DependentServiceWarning(dep.service))
-		}
+	for _, service := range d.dependentServices(w, false) {
+		warnings = append(warnings, function.DependentServiceWarning(service))
 	}
 	if len(warnings) == 0 {
 		return nil
@@ -89,6 +124,5 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 	if spec.ReplicasMin > 0 || len(spec.Listen) > 0 { // with a port on the edge, connections can wake it
 		return nil
 	}
-	slices.Sort(warnings)
-	return slices.Compact(warnings)
+	return warnings
 }

@@ -106,6 +106,8 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 		return false, err
 	}
 	stream := d.engine.subscribeEvents(ctx, time.Now())
+	execStream := d.engine.subscribeExecEvents(ctx)
+	d.networkCache.reset()
 	if err := d.discoverSelf(ctx); err != nil {
 		return false, err
 	}
@@ -120,11 +122,16 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 		select {
 		case e := <-stream.Messages:
 			d.handleEvent(ctx, e)
+			d.followNetworks(ctx, &e)
 			if err := d.followOwnNetworks(ctx, &e); err != nil {
 				return true, err
 			}
 		case err := <-stream.Err:
 			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
+		case e := <-execStream.Messages:
+			d.handleExecEvent(ctx, &e)
+		case err := <-execStream.Err:
+			return true, fmt.Errorf("following the engine's exec events: %w", errors.Join(err, errStreamEnded))
 		case <-syncTicker.C:
 			if err := d.syncAll(ctx, false); err != nil {
 				return true, err
@@ -139,18 +146,13 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
 	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.stopHistory.recordEvent(&e)
-	d.updateDependentsFromEvent(&e)
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
-		// Every container start causes a network event. Such an event matters only if it changes the addresses of a
-		// running container, or may have fixed a configuration problem.
-		if w := d.workloadByContainer[id]; w == nil || len(w.containers[id].problems)+len(w.containers[id].addresses) == 0 {
-			d.mu.Unlock()
-			return
-		}
-	} else if !isContainerEventWithLabel(&e, labelFunction) {
-		d.mu.Unlock()
+	}
+	d.refreshBorrowers(ctx, id)
+	if !d.needsRefresh(id, &e) {
 		return
 	}
 	if w := d.workloadByContainer[id]; w != nil {
@@ -169,13 +171,21 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 			w.planner.RecordDieEvent(id, at)
 		}
 	}
-	lock := d.refreshLockFor(id)
-	alreadyQueued := lock.hasWaiter
-	lock.hasWaiter = true
-	d.mu.Unlock()
-	if !alreadyQueued {
-		d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
+	d.scheduleRefresh(ctx, id)
+}
+
+// needsRefresh reports whether an event may have changed what the agent knows of a container. The caller holds d.mu.
+func (d *Driver) needsRefresh(id string, e *events.Message) bool {
+	if e.Type != events.NetworkEventType {
+		isHealthEvent := strings.HasPrefix(string(e.Action), string(events.ActionHealthStatus))
+		return isContainerEventWithLabel(e, labelFunction) || (isServiceContainer(e.Actor.Attributes) && !isHealthEvent)
 	}
+	// Every container start causes a network event. Such an event matters only if it changes the addresses of a
+	// running container, or may have fixed a configuration problem.
+	if w := d.workloadByContainer[id]; w != nil {
+		return w.containers[id].hasProcess() || len(w.containers[id].problems) > 0
+	}
+	return d.services[id] != nil
 }
 
 // isTerminationSignal reports whether signal stops the container, as opposed to, say, reloading it. Events
@@ -228,20 +238,19 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	lock.hasWaiter = false
 	d.mu.Unlock()
 
-	inspected, err := d.engine.inspectContainer(ctx, id)
+	info, err := d.inspect(ctx, id)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if ctx.Err() != nil {
 		return
 	}
 	previousWorkload := d.workloadByContainer[id]
-	switch {
-	case err != nil:
+	affectsFunctions := false
+	if err != nil {
 		d.opts.Log.Warn("cannot inspect container", "container", shortID(id), "err", err)
-	case inspected == nil:
-		d.updateContainer(id, nil, fullSync)
-	default:
-		d.updateContainer(id, newContainerInfo(inspected, d.networks), fullSync)
+	} else {
+		affectsFunctions = d.updateService(id, info)
+		d.updateContainer(id, info, fullSync)
 	}
 	if afterUpdate != nil {
 		afterUpdate()
@@ -250,6 +259,13 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 		if w != nil {
 			d.reconcile(w)
 		}
+	}
+	if affectsFunctions && d.hasSynced {
+		for _, w := range d.workloads {
+			d.publishWorkload(w)
+		}
+	} else if previousWorkload != d.workloadByContainer[id] {
+		d.republishUnreachable()
 	}
 }
 
@@ -272,7 +288,9 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		delete(d.workloadByContainer, id)
 	}
 	if info == nil {
-		delete(d.refreshLocks, id)
+		if d.services[id] == nil {
+			delete(d.refreshLocks, id)
+		}
 		return
 	}
 	w := d.workloads[info.workloadKey()]
@@ -322,10 +340,15 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	if err != nil {
 		return err
 	}
-	d.refreshDependents(ctx)
+	ids, err := d.servicesToInspect(ctx)
+	if err != nil {
+		return err
+	}
 	d.mu.Lock()
-	ids := d.containersToInspect(list, isFirstSyncOfConnection)
+	ids = append(ids, d.containersToInspect(list, isFirstSyncOfConnection)...)
 	d.mu.Unlock()
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
 	pendingIDs := make(chan string)
 	var wg sync.WaitGroup
 	for range min(maxConcurrentInspects, len(ids)) {
@@ -340,6 +363,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	}
 	close(pendingIDs)
 	wg.Wait()
+	d.syncExecs(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -95,6 +95,12 @@ type Workload struct {
 	// SetupErrors explain why the workload cannot run as a function, each with a fix. A workload that has any
 	// is not scaled.
 	SetupErrors []string
+	// UnreachableReason says why edges cannot call the replicas, or is empty. The workload is scaled anyway.
+	UnreachableReason string
+	// BusyReason describes work that only the driver can see and that keeps the workload awake, or is empty.
+	BusyReason string
+	// AmbiguousNames are the DNS names that its Compose project shares with another one.
+	AmbiguousNames []AmbiguousName
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
 	ReplicaCreateError string
@@ -117,6 +123,14 @@ type Workload struct {
 	SharesHostAddress bool
 
 	Replicas []Replica
+}
+
+// AmbiguousName is a DNS name that several Compose projects use on one network.
+type AmbiguousName struct {
+	Name     string
+	Network  string
+	Projects []string
+	Client   string // a container of these projects that may look it up, if any
 }
 
 // ServicePort is a port of a Kubernetes Service, for which the driver has allocated a port on the edges.

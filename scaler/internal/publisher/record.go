@@ -33,8 +33,14 @@ func BuildRecord(
 		Project:               f.Project,
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
+		Unreachable:           f.UnreachableReason,
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
+	}
+	for _, name := range f.AmbiguousNames {
+		record.AmbiguousNames = append(record.AmbiguousNames, &wire.AmbiguousName{
+			Name: name.Name, Network: name.Network, Projects: name.Projects, Client: name.Client,
+		})
 	}
 	for i := range f.Replicas {
 		replica := BuildReplica(f.Spec, &f.Replicas[i])

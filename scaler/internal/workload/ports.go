@@ -91,8 +91,8 @@ func (f *Function) portRefusal(port Port, serviceRange function.PortRanges) stri
 		return "workers receive calls over their own connection and have no ports"
 	case f.SharesHostAddress ||
 		slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.HasSharedAddress }):
-		return "its replicas share their host's address, so the port could lead to any program on that host; " +
-			"do not use the host's network"
+		return "its replicas share their host's address or another container's, so the port could lead to any program " +
+			"there; call it by a host name (" + function.AnnotationHost + ") instead"
 	case port.Service == "" && isReserved:
 		return "SCALER_SERVICE_PORTS reserves " + serviceRange.String() + " for Kubernetes Services; choose another port"
 	case port.Service != "" && !isReserved:

@@ -44,8 +44,8 @@ problems:
     action: Check the caller's connection and retry. Send the body without long pauses.
   broken-function:
     statuses: [503]
-    meaning: The function's annotations are invalid, so SlimFaas does not start it.
-    action: Run `slimfaas explain FUNCTION`, which names each invalid annotation, and correct them.
+    meaning: The function's configuration is invalid, or its container is on no network that SlimFaas can reach.
+    action: Run `slimfaas explain FUNCTION`, which names each problem, and correct them.
   caller-limit:
     statuses: [429]
     meaning: >-

@@ -235,12 +235,22 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		DriverWarnings: src.Warnings, Command: src.Command, Project: src.Project, IgnoredHosts: src.IgnoredHosts,
 		Alias: src.Alias, ClaimedName: src.ClaimedName,
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
+
+		UnreachableReason: src.Unreachable, NoScaleDownReason: src.NoScaleDown, BusyReason: src.Busy,
+		SharesHostAddress: src.SharesAddress,
+	}
+	for _, name := range src.AmbiguousNames {
+		workload.AmbiguousNames = append(workload.AmbiguousNames, orchestrator.AmbiguousName(name))
 	}
 	if src.Image != "" {
 		workload.Images = []string{src.Image}
 	}
 	for i := range src.Replicas {
-		workload.Replicas = append(workload.Replicas, replicaFromWire(&src.Replicas[i]))
+		replica := replicaFromWire(&src.Replicas[i])
+		if src.Unreachable != "" && replica.Identity == nil {
+			replica.Identity = &orchestrator.Identity{} // edges must not wait for its address
+		}
+		workload.Replicas = append(workload.Replicas, replica)
 	}
 	return workload
 }
@@ -252,6 +262,10 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		FailsToStart: src.State == wire.LocalBackoff && src.Detail != "",
 		StartedAt:    timeFromUnixMs(src.StartedUnixMs),
 		Identity:     identityFromWire(src.Addresses),
+	}
+	if src.SharedHost != "" {
+		replica.Host = src.SharedHost
+		replica.HasSharedAddress = true
 	}
 	if src.Port > 0 && src.Port < 1<<16 {
 		replica.Ports = []uint32{uint32(src.Port)}

@@ -1,0 +1,62 @@
+package ports_test
+
+import (
+	"log/slog"
+	"net/http"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestRaisingTheAdvisedLimitAdmitsTheConnection(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		slots, percent int
+		source, advice string
+	}{
+		{10, 10, external, "raise EDGE_CALLER_PERCENT"}, {10, 20, external, ""},
+		{1, 100, internal, "raise EDGE_MAX_UPGRADED"}, {2, 100, internal, ""},
+	} {
+		f := start(t, edgetest.Config{})
+		rule := quota.Rule{Percent: c.percent, Log: slog.New(slog.DiscardHandler)}
+		f.Calls.UpgradeSlots = quota.NewPool("connections", int64(c.slots), rule)
+		grant := tcpGrant(t)
+		grant.AllowFrom = []string{external + "/32"}
+		f.open(record("db", startEcho(t).port, grant))
+		f.expect(f.dial(c.source, grant.Port), greeting)
+		if second := f.dial(c.source, grant.Port); c.advice == "" {
+			f.expect(second, greeting)
+		} else {
+			f.expectDropped(second, c.advice)
+		}
+	}
+}
+
+func TestFollowingTheAdviceAboutAnnotations(t *testing.T) {
+	t.Parallel()
+	f := start(t, edgetest.Config{})
+	server := startEcho(t)
+	grant := tcpGrant(t)
+	f.open(record("db", server.port, &wire.PortGrant{Port: grant.Port, Tcp: true, ReplicaPort: grant.Port}))
+	f.expectDropped(f.dial(internal, grant.Port), "check the replica port")
+	f.expectDropped(f.dial(external, grant.Port), "first publish the port on 127.0.0.1 only")
+
+	corrected := tcpGrant(t)
+	corrected.AllowFrom = []string{external + "/32"}
+	f.open(record("db", server.port, corrected))
+	f.expect(f.dial(external, corrected.Port), greeting)
+}
+
+func TestUnreachableFunctionIsRefusedWithTheReason(t *testing.T) {
+	t.Parallel()
+	f := start(t, edgetest.Config{FastPath: true})
+	tcpPort := tcpGrant(t)
+	httpPort := &wire.PortGrant{Port: freePort(t)}
+	rec := record("db", 0, tcpPort, httpPort)
+	rec.Unreachable = "it shares no network"
+	f.open(rec)
+	f.expectDropped(f.dial(internal, tcpPort.Port), rec.GetUnreachable())
+	f.expectResponse(f.client(external), httpPort.Port, "", "/", http.StatusServiceUnavailable, rec.GetUnreachable())
+}

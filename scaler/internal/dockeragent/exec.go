@@ -1,0 +1,121 @@
+package dockeragent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// maxExecDuration is how long one `docker exec` keeps a function awake. It may be a forgotten shell.
+const maxExecDuration = 6 * time.Hour
+
+// execSession is a command that runs in a function's container.
+type execSession struct {
+	containerID   string
+	startedAt     time.Time // when the agent first saw it
+	isHealthCheck bool
+}
+
+// subscribeExecEvents streams the starts and ends of commands. It is separate from subscribeEvents so that the engine
+// can leave out the health checks of all containers that are not functions.
+func (e *engine) subscribeExecEvents(ctx context.Context) client.EventsResult {
+	filters := client.Filters{}
+	if e.isPodman.Load() { // it has other names, and cannot filter by a label alone
+		filters.Add("event", "exec", "exec_died")
+	} else {
+		filters.Add("event", string(events.ActionExecStart), string(events.ActionExecDie)).Add("label", labelFunction)
+	}
+	return e.api().Events(ctx, client.EventsListOptions{Filters: filters})
+}
+
+// handleExecEvent records that a command has started or ended.
+func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
+	execID := e.Actor.Attributes["execID"]
+	if execID == "" { // Podman
+		if isContainerEventWithLabel(e, labelFunction) {
+			d.refreshContainer(ctx, e.Actor.ID, false, nil)
+			d.syncExecs(ctx)
+		}
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	w := d.workloadByContainer[e.Actor.ID]
+	command, isStart := strings.CutPrefix(string(e.Action), string(events.ActionExecStart)+":")
+	session := d.execs[execID]
+	if isStart {
+		session = execSession{containerID: e.Actor.ID, startedAt: time.Now()}
+		session.isHealthCheck = w != nil && w.containers[e.Actor.ID].isHealthCheck(command)
+		d.execs[execID] = session
+	} else {
+		delete(d.execs, execID)
+	}
+	if w != nil && !session.isHealthCheck {
+		d.publishWorkload(w)
+	}
+}
+
+func (info *containerInfo) isHealthCheck(command string) bool {
+	config := info.inspected.Config
+	if config.Healthcheck == nil || len(config.Healthcheck.Test) == 0 {
+		return false
+	}
+	return strings.TrimSpace(command) == strings.TrimSpace(strings.Join(healthCheckCommandOf(config).argv, " "))
+}
+
+// syncExecs finds the commands that started or ended without an event, as during a restart of the agent. A health check
+// among them counts until it ends. Only the goroutine that calls handleExecEvent may call it.
+func (d *Driver) syncExecs(ctx context.Context) {
+	sessions := map[string]execSession{}
+	d.mu.Lock()
+	for id, w := range d.workloadByContainer {
+		for _, execID := range w.containers[id].inspected.ExecIDs {
+			sessions[execID] = execSession{containerID: id, startedAt: time.Now()}
+		}
+	}
+	listed := slices.Collect(maps.Keys(sessions))
+	maps.Copy(sessions, d.execs)
+	d.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	running := maps.Clone(sessions)
+	maps.DeleteFunc(running, func(execID string, _ execSession) bool {
+		state, err := d.engine.api().ExecInspect(ctx, execID, client.ExecInspectOptions{})
+		if err != nil && !errdefs.IsNotFound(err) { // a socket proxy may forbid the request
+			return !slices.Contains(listed, execID)
+		}
+		return !state.Running
+	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.execs = running
+	for _, session := range sessions {
+		if w := d.workloadByContainer[session.containerID]; w != nil {
+			d.publishWorkload(w)
+		}
+	}
+}
+
+// busyReason describes the commands that keep w awake, or returns "". It does not quote them, because they may contain
+// passwords. The caller holds d.mu.
+func (d *Driver) busyReason(w *workload, now time.Time) string {
+	for _, session := range d.execs {
+		info := w.containers[session.containerID]
+		isRunning := info != nil && info.state.Status == plan.Running
+		if isRunning && !session.isHealthCheck && now.Sub(session.startedAt) < maxExecDuration {
+			return "a command of docker exec is running, which keeps it awake for up to " +
+				typed.FormatDuration(maxExecDuration)
+		}
+	}
+	return ""
+}

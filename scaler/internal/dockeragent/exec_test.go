@@ -1,0 +1,58 @@
+package dockeragent
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
+	env := newEngineEnv(t)
+	docker := env.engine.api()
+	id := env.createFunction("db", nil, func(c *container.Config, _ *container.HostConfig) {
+		c.Healthcheck = &container.HealthConfig{
+			Test: []string{"CMD", "/demo-function", "sleep", "1s"}, Interval: 10 * time.Millisecond,
+		}
+	})
+	startCommand := func() (end func()) {
+		created := must[client.ExecCreateResult](t)(docker.ExecCreate(t.Context(), id,
+			client.ExecCreateOptions{Cmd: []string{"/demo-function"}, Env: []string{"PORT=9000"}}))
+		must[client.ExecStartResult](t)(docker.ExecStart(t.Context(), created.ID, client.ExecStartOptions{Detach: true}))
+		url := "http://" + newContainerInfo(env.inspect(id), nil, nil).address + ":9000/shutdown"
+		return func() {
+			testkit.Eventually(t, 20*time.Second, "the command is told to exit", func() bool {
+				request := must[*http.Request](t)(http.NewRequestWithContext(t.Context(), http.MethodPost, url, http.NoBody))
+				response, err := http.DefaultClient.Do(request)
+				return err == nil && response.Body.Close() == nil
+			})
+		}
+	}
+	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
+	endCommand := startCommand() // the agent gets no event for this one
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.StartRecorder(t, scaler)
+	isBusy := func(w orchestrator.Workload) bool { return w.BusyReason != "" }
+	isBusyAfter := func(delay time.Duration) bool {
+		d := env.driver
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return d.busyReason(d.workloadByContainer[id], time.Now().Add(delay)) != ""
+	}
+	recorder.WaitForWorkload(t, "db", "an earlier command", isBusy)
+	endCommand()
+	recorder.WaitForWorkload(t, "db", "its end", func(w orchestrator.Workload) bool { return !isBusy(w) })
+	testkit.Consistently(t, 300*time.Millisecond, "health checks do not count", func() bool { return !isBusyAfter(0) })
+	startCommand()
+	recorder.WaitForWorkload(t, "db", "a new command", isBusy)
+	if isBusyAfter(maxExecDuration) {
+		t.Error("a command counts without limit")
+	}
+}

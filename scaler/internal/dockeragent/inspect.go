@@ -1,0 +1,41 @@
+package dockeragent
+
+import "context"
+
+// inspect returns the current state of a container, or nil if it does not exist. It first reconnects a stopped function
+// whose networks were recreated. The caller holds the container's refreshLock.
+func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error) {
+	inspected, err := d.engine.inspectContainer(ctx, id)
+	if inspected == nil {
+		return nil, err
+	}
+	owner, err := d.engine.inspectNetworkOwner(ctx, inspected)
+	if err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	networks := d.networks
+	d.mu.Unlock()
+	info := newContainerInfo(inspected, owner, networks)
+	if d.isManagedFunction(info) {
+		info.problems = append(info.problems, d.reconnect(ctx, info)...)
+	}
+	return info, nil
+}
+
+// refreshMatching refreshes some containers of functions in the background. The caller holds d.mu.
+func (d *Driver) refreshMatching(ctx context.Context, matches func(*containerInfo) bool) {
+	for id, w := range d.workloadByContainer {
+		if matches(w.containers[id]) {
+			d.scheduleRefresh(ctx, id)
+		}
+	}
+}
+
+// scheduleRefresh refreshes a container in the background, unless a refresh is already waiting. The caller holds d.mu.
+func (d *Driver) scheduleRefresh(ctx context.Context, id string) {
+	if lock := d.refreshLockFor(id); !lock.hasWaiter {
+		lock.hasWaiter = true
+		d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
+	}
+}

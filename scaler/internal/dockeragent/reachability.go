@@ -1,0 +1,138 @@
+package dockeragent
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Reasons why edges cannot call a container. External callers see them, so they name no network.
+const (
+	unreachableOnHost      = "it uses the host's network"
+	unreachableOnNetworks  = "it shares no network with SlimFaas"
+	unreachableOwner       = "it uses the network of a container that shares no network with SlimFaas"
+	unreachableWithoutPort = "it uses another container's network and has no " + function.AnnotationPort
+)
+
+// findAddress sets the address from the first network shared with the edges, or the reason why there is none.
+func (info *containerInfo) findAddress(networks []string) {
+	holder := cmp.Or(info.networkOwner, info.inspected)
+	addresses, isAttached := addressesOnNetworks(holder, networks)
+	switch {
+	case holder.HostConfig.NetworkMode.IsHost():
+		info.unreachable = unreachableOnHost
+	case !isAttached && info.borrowsNetwork():
+		info.unreachable = unreachableOwner
+	case !isAttached:
+		info.unreachable = unreachableOnNetworks
+	case info.borrowsNetwork() && info.portFromLabel() == 0:
+		info.unreachable = unreachableWithoutPort
+	case info.state.Status == plan.Running:
+		info.address = firstOrEmpty(addresses)
+	}
+	// A borrowed address is often that of a VPN or tunnel, which relays for anyone. It is internal only if its owner
+	// is a function, which then publishes it.
+	if info.hasProcess() && !info.borrowsNetwork() {
+		info.addresses = addresses
+	}
+}
+
+func (info *containerInfo) hasProcess() bool {
+	return info.state.Status == plan.Running || info.state.Status == plan.Paused
+}
+
+func (info *containerInfo) publishesPort() bool {
+	config := cmp.Or(info.networkOwner, info.inspected).HostConfig
+	return config.PublishAllPorts || len(config.PortBindings) > 0
+}
+
+// describeReachability adds to w's state whether edges can call it, and what follows if not. The caller holds d.mu.
+func (d *Driver) describeReachability(w *workload, state *wire.LocalWorkload) {
+	primary := w.primaryContainer()
+	if primary == nil {
+		return
+	}
+	state.SharesAddress = primary.borrowsNetwork()
+	state.Unreachable = primary.unreachable
+	state.NoScaleDown = d.noScaleDownReason(w)
+	if advice := d.reachabilityAdvice(w, primary); advice != "" {
+		state.Warnings = append(state.Warnings, advice)
+	}
+}
+
+// noScaleDownReason returns why w must keep running, or "". No call wakes an unreachable function, so it may sleep only
+// if functions are its only clients. The caller holds d.mu.
+func (d *Driver) noScaleDownReason(w *workload) string {
+	primary := w.primaryContainer()
+	if primary == nil || primary.unreachable == "" {
+		return ""
+	}
+	prefix := "it is never put to sleep, because " + primary.unreachable
+	switch services := d.dependentServices(w, true); {
+	case primary.unreachable == unreachableOnHost:
+		return prefix
+	case primary.publishesPort():
+		return prefix + ", and it publishes a port whose clients could not wake it"
+	case len(services) > 0:
+		return prefix + ", and the running service " + services[0] + " depends on it but is not a function"
+	case !d.hasDependentFunction(w):
+		return prefix + ", and no function depends on it"
+	}
+	return ""
+}
+
+// hasDependentFunction reports whether another function depends on w. The caller holds d.mu.
+func (d *Driver) hasDependentFunction(w *workload) bool {
+	alias := d.names[w.service()].Alias()
+	for _, other := range d.workloads {
+		primary := other.primaryContainer()
+		if other == w || primary == nil {
+			continue
+		}
+		mayNameIt := strings.Contains(primary.labels[function.AnnotationDependsOn], w.name)
+		if other.project != w.project && !mayNameIt && !primary.borrowsNetwork() {
+			continue // not worth parsing
+		}
+		annotations := primary.annotations()
+		d.resolveDependsOn(other, annotations)
+		d.dependOnNetworkOwner(other, annotations)
+		spec, _ := function.Parse(other.name, annotations)
+		if slices.Contains(spec.DependsOn, w.functionName) || slices.Contains(spec.DependsOn, alias) {
+			return true
+		}
+	}
+	return false
+}
+
+// reachabilityAdvice returns what to do about an unreachable function, or "" if it is fine as it is. A database must
+// never be sent to a shared network, where its name may resolve to that of another project. The caller holds d.mu.
+func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string {
+	switch {
+	case primary.unreachable == unreachableOnHost:
+		return function.HostNetworkWarning
+	case primary.unreachable == "", d.hasDependentFunction(w):
+		return ""
+	case primary.unreachable == unreachableWithoutPort:
+		return function.BorrowedNetworkWarning
+	}
+	service := "its service"
+	if primary.networkOwner != nil {
+		service = "the service of " + strings.TrimPrefix(primary.networkOwner.Name, "/")
+	}
+	return "if it is a database or another dependency, leave it on its private network and name it in the " +
+		function.AnnotationDependsOn + " of its application; if it is an application that SlimFaas should call, give " +
+		service + ", in addition to its own, one of these networks: [" + strings.Join(d.networks, ", ") + "]"
+}
+
+// republishUnreachable publishes the functions whose state depends on who depends on them. The caller holds d.mu.
+func (d *Driver) republishUnreachable() {
+	for _, w := range d.workloads {
+		if primary := w.primaryContainer(); d.hasSynced && primary != nil && primary.unreachable != "" {
+			d.publishWorkload(w)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package dockeragent
+
+import (
+	"errors"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// containerOnNetwork returns a running function of a Compose project, with one network.
+func containerOnNetwork(project, service, networkName string) *container.InspectResponse {
+	c := runningContainerFixture()
+	c.ID = project + "-" + service
+	c.Name = "/" + c.ID
+	c.Config.Labels[composeProject] = project
+	c.Config.Labels[composeService] = service
+	c.NetworkSettings.Networks = map[string]*network.EndpointSettings{
+		networkName: {IPAddress: netip.MustParseAddr("10.1.0.5"), Aliases: []string{service}},
+	}
+	return c
+}
+
+func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
+	t.Parallel()
+	type project struct{ db, app, worker *container.InspectResponse }
+	for want, edit := range map[string]func(project){
+		"":                          func(project) {},
+		"no function depends on it": func(p project) { delete(p.app.Config.Labels, composeDependsOn) },
+		"the host's network":        func(p project) { p.db.HostConfig.NetworkMode = "host" },
+		"running service worker":    func(p project) { p.worker.State.Status = container.StateRunning },
+		"publishes a port": func(p project) {
+			p.db.HostConfig.PortBindings = network.PortMap{network.MustParsePort("53/udp"): {{}}}
+		},
+	} {
+		p := project{
+			containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "app", "proxy"),
+			containerOnNetwork("wiki", "worker", "own"),
+		}
+		p.app.Config.Labels[composeDependsOn] = "db:service_started:false"
+		p.worker.Config.Labels[composeDependsOn] = "db:service_started:false"
+		p.worker.State.Status = container.StateExited
+		delete(p.worker.Config.Labels, labelFunction)
+		edit(p)
+		d := newInertDriver(t)
+		d.hasSynced = true
+		for _, c := range []*container.InspectResponse{p.db, p.worker, p.app} {
+			info := newContainerInfo(c, nil, []string{"proxy"})
+			d.updateService(c.ID, info)
+			d.updateContainer(c.ID, info, true)
+		}
+		db := d.publishedState.Workload("db")
+		if db.Unreachable == "" || db.Replicas[0].State != wire.LocalReady || !strings.Contains(db.NoScaleDown, want) {
+			t.Errorf("%q: got %+v", want, db)
+		}
+		_, err := d.Scale(wire.LocalScale{Function: "db", Epoch: 1})
+		if isRefused := errors.Is(err, localapi.ErrInvalid); isRefused != (want != "") {
+			t.Errorf("%q: scaling to zero: %v", want, err)
+		}
+	}
+}
+
+func TestBorrowedAddressIsCalledButIdentifiesNobody(t *testing.T) {
+	t.Parallel()
+	owner := containerOnNetwork("media", "vpn", "proxy")
+	c := runningContainerFixture()
+	c.HostConfig.NetworkMode = "container:media-vpn"
+	if got := newContainerInfo(c, owner, nil).unreachable; got != unreachableWithoutPort {
+		t.Errorf("without a port: %q", got)
+	}
+	c.Config.Labels[function.AnnotationPort] = `"9091"`
+	w := &workload{containers: map[string]*containerInfo{c.ID: newContainerInfo(c, owner, nil)}}
+	r := w.replicaToWire(plan.Replica{ID: c.ID, Phase: plan.Stopping})
+	if r.SharedHost != "10.1.0.5" || r.Port != 9091 || r.Host != "" || r.Addresses != "" {
+		t.Errorf("got %+v", r)
+	}
+
+	c.Config.Labels[function.AnnotationSleepMode] = `"pause"`
+	if newContainerInfo(c, owner, nil).pausesToSleep() {
+		t.Error("it pauses, although its owner stops")
+	}
+	delete(owner.Config.Labels, labelFunction)
+	if !newContainerInfo(c, owner, nil).pausesToSleep() {
+		t.Error("it does not pause, although its owner keeps running")
+	}
+}
+
+func TestAmbiguousNamesAndTheirClients(t *testing.T) {
+	t.Parallel()
+	d := newInertDriver(t)
+	for _, step := range []struct{ project, service, network, want string }{
+		{"wiki", "db", "proxy", ""},
+		{"shop", "db", "own", ""},
+		{"photos", "db", "proxy", "db/"},
+		{"shop", "web", "proxy", "db/"},
+		{"wiki", "app", "proxy", "db/wiki-app"},
+	} {
+		c := containerOnNetwork(step.project, step.service, step.network)
+		d.updateService(c.ID, newContainerInfo(c, nil, nil))
+		var got []string
+		for _, name := range d.ambiguousNames {
+			got = append(got, name.Name+"/"+name.Client)
+		}
+		if strings.Join(got, " ") != step.want {
+			t.Errorf("after %v: got %q", step, got)
+		}
+	}
+}

@@ -1,0 +1,153 @@
+package dockeragent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+)
+
+// localNetworkIDLength tells a local network from a Swarm network, which a node lists only while it is in use there.
+const localNetworkIDLength = 64
+
+// networkCache remembers the engine's networks, so that checking a stopped container usually takes no request.
+type networkCache struct {
+	mu   sync.Mutex // held while listing, so that an outdated list cannot outlive a reset
+	list []network.Summary
+}
+
+func (c *networkCache) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.list = nil
+}
+
+// currentID returns knownID if that network still exists, or else the ID of the network that has its name, or "".
+func (c *networkCache) currentID(ctx context.Context, e *engine, name, knownID string) (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isKnown := func(n network.Summary) bool { return n.ID == knownID }
+	if !slices.ContainsFunc(c.list, isKnown) {
+		result, err := e.api().NetworkList(ctx, client.NetworkListOptions{})
+		if err != nil {
+			return "", fmt.Errorf("listing the networks: %w", err)
+		}
+		c.list = result.Items
+	}
+	if slices.ContainsFunc(c.list, isKnown) {
+		return knownID, nil
+	}
+	if i := slices.IndexFunc(c.list, func(n network.Summary) bool { return n.Name == name }); i >= 0 {
+		return c.list[i].ID, nil
+	}
+	return "", nil
+}
+
+// followNetworks checks the containers of a network again if e shows that it was created or removed.
+func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
+	if e.Type != events.NetworkEventType || (e.Action != events.ActionCreate && e.Action != events.ActionDestroy) {
+		return
+	}
+	d.networkCache.reset()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refreshMatching(ctx, func(info *containerInfo) bool {
+		return info.inspected.NetworkSettings.Networks[e.Actor.Attributes["name"]] != nil
+	})
+}
+
+// reconnect connects a stopped container to the networks that have replaced its own, and returns the problems that
+// remain. Docker lets a network be removed while its containers are stopped, and then looks for it by ID.
+//
+// It never disconnects: Docker replaces the endpoint of a vanished network in one step, so an interruption cannot lose
+// the aliases or the fixed address.
+func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems []string) {
+	isStopped := info.state.Status == plan.Exited || info.state.Status == plan.Created
+	if !isStopped || d.engine.isPodman.Load() { // Podman refers to networks by name
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	endpoints := info.inspected.NetworkSettings.Networks
+	for _, name := range slices.Sorted(maps.Keys(endpoints)) {
+		old := endpoints[name]
+		if !container.NetworkMode(name).IsUserDefined() || len(old.NetworkID) != localNetworkIDLength {
+			continue
+		}
+		switch id, err := d.networkCache.currentID(ctx, d.engine, name, old.NetworkID); {
+		case err != nil: // a socket proxy may forbid the request, and the container probably starts anyway
+			d.opts.Log.Debug("networks not checked", "container", info.state.Name, "err", err)
+		case id == "":
+			problems = append(problems, info.missingNetworkProblem(name))
+		case id != old.NetworkID:
+			if err := d.engine.connectLike(ctx, info.state.ID, id, old); err != nil {
+				problems = append(problems, fmt.Sprintf("its network %s was recreated, and Docker could not reconnect it: %v; "+
+					"correct that, or %s", name, err, info.recreateAdvice()))
+				continue
+			}
+			d.opts.Log.Info("container reconnected to a recreated network", "container", info.state.Name, "network", name)
+		}
+	}
+	return problems
+}
+
+// connectLike connects a container to a network with the settings that the user gave the endpoint old.
+func (e *engine) connectLike(ctx context.Context, containerID, networkID string, old *network.EndpointSettings) error {
+	_, err := e.api().NetworkConnect(ctx, networkID, client.NetworkConnectOptions{
+		Container: containerID,
+		EndpointConfig: &network.EndpointSettings{
+			NetworkID: networkID, Aliases: old.Aliases, IPAMConfig: old.IPAMConfig, Links: old.Links,
+			DriverOpts: old.DriverOpts, GwPriority: old.GwPriority, MacAddress: old.MacAddress,
+		},
+	})
+	return err
+}
+
+// missingNetworkProblem names the command that restores a network. Compose refuses to use one of its own networks if
+// something else has created it.
+func (info *containerInfo) missingNetworkProblem(name string) string {
+	problem := "its network " + name + " no longer exists; "
+	if info.project != "" && strings.HasPrefix(name, info.project+"_") {
+		return problem + "run in the project " + info.project + ": docker compose up --no-start " +
+			info.labels[composeService]
+	}
+	command := "docker network create " + name
+	if fixed := info.inspected.NetworkSettings.Networks[name].IPAMConfig; fixed != nil && fixed.IPv4Address.IsValid() {
+		command += " --subnet SUBNET (which must contain " + fixed.IPv4Address.String() + ")"
+	}
+	return problem + "start the Compose project that defines it, or if there is none, run: " + command
+}
+
+func (info *containerInfo) recreateAdvice() string {
+	if info.project == "" {
+		return "create the container " + info.state.Name + " again"
+	}
+	return "run in the project " + info.project + ": docker compose up -d --force-recreate " + info.labels[composeService]
+}
+
+var networkNotFoundPattern = regexp.MustCompile(`network (\S+) not found`)
+
+// explainStartError adds a remedy if a start failed for a network that reconnect could not check.
+func (info *containerInfo) explainStartError(err error) error {
+	if err == nil {
+		return nil
+	}
+	match := networkNotFoundPattern.FindStringSubmatch(err.Error())
+	switch {
+	case match == nil:
+		return err
+	case info.inspected.NetworkSettings.Networks[match[1]] != nil: // it has never run, so Docker knows only the name
+		return fmt.Errorf("%w: %s", err, info.missingNetworkProblem(match[1]))
+	}
+	return fmt.Errorf("%w; %s", err, info.recreateAdvice())
+}
