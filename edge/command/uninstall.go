@@ -24,10 +24,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const preUninstallUsage = `usage: edge pre-uninstall [--timeout 90s]
+const preUninstallUsage = `usage: edge pre-uninstall [--timeout 90s] [--open-restricted-services]
 
 Wakes all functions, like wake-all, from an uninstall hook. It needs no running edge and no API key, because it
 connects to the queue with EDGE_QUEUE_API and EDGE_SECRETS_DIR. It reports errors, but always exits with 0.
+
+It then has the scaler point the routed Kubernetes Services at their pods. A Service whose workload restricts access,
+or has invalid annotations, is closed instead, unless you pass --open-restricted-services.
 `
 
 // preUninstall implements the command "edge pre-uninstall", which wakes all functions so that none is left at
@@ -38,6 +41,7 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 	flags.Usage = func() { fmt.Fprint(terminal.Out, preUninstallUsage) }
 	timeout := cli.DefaultWakeAllTimeout
 	flags.Var((*typed.DurationFlag)(&timeout), "timeout", "")
+	openRestricted := flags.Bool("open-restricted-services", false, "")
 	err := flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		return nil
@@ -46,7 +50,7 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 		timeout = cli.DefaultWakeAllTimeout
 		fmt.Fprintf(terminal.Err, "invalid arguments; using a timeout of %s\n", timeout)
 	}
-	err = wakeAllThroughQueue(ctx, timeout, terminal)
+	err = prepareUninstall(ctx, timeout, *openRestricted, terminal)
 	if err != nil {
 		fmt.Fprintf(terminal.Err,
 			"%v\nContinuing with the uninstall. Scale up any workloads that remain at 0 replicas manually.\n", err)
@@ -54,7 +58,9 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 	return nil
 }
 
-func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, terminal program.Terminal) error {
+func prepareUninstall(
+	ctx context.Context, timeout time.Duration, openRestricted bool, terminal program.Terminal,
+) error {
 	deadline := time.Now().Add(timeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -63,19 +69,43 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, terminal pr
 		return err
 	}
 	defer queue.Close()
+	// The keep-awake override makes the scalers wake every function and keep it awake.
+	if err := submitUntilRecorded(ctx, queue, hold.KeepAwakeOp(time.Until(deadline))); err != nil {
+		return fmt.Errorf("the queue did not record the request to wake all functions: %w", err)
+	}
+	// If Services are routed, a function that never becomes ready must leave time to hand them over.
+	handoverAt := deadline.Add(-timeout / 6)
+	wakeCtx, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	var services []*wire.RoutedService
+	err = cli.WaitUntilAwake(wakeCtx, terminal.Out, func(ctx context.Context) (hold.Progress, error) {
+		progress, current, err := readWakeProgress(ctx, queue)
+		if len(current) > 0 {
+			services = current
+			progress.Services = nil // handOverServices names them, unless the scaler is too old for a handover
+		}
+		if len(services) > 0 && time.Now().After(handoverAt) {
+			stopWaiting()
+		}
+		return progress, err
+	})
+	if len(services) > 0 {
+		handOverServices(ctx, terminal.Out, queue, services, openRestricted)
+	}
+	return err
+}
+
+// submitUntilRecorded repeats an operation until the queue has recorded it or ctx ends.
+func submitUntilRecorded(ctx context.Context, queue *queueclient.Client, op *wire.Op) error {
 	for {
-		// The keep-awake override makes the scalers wake every function and keep it awake.
-		result, err := queue.Do(ctx, hold.KeepAwakeOp(time.Until(deadline)))
+		result, err := queue.Do(ctx, op)
 		if err == nil && result.GetCode() == wire.Code_CODE_OK {
-			break
+			return nil
 		}
 		if !notify.Sleep(ctx, 500*time.Millisecond) {
-			return fmt.Errorf("the queue did not record the request to wake all functions: %w", errors.Join(err, ctx.Err()))
+			return errors.Join(err, ctx.Err())
 		}
 	}
-	return cli.WaitUntilAwake(ctx, terminal.Out, func(ctx context.Context) (hold.Progress, error) {
-		return readWakeProgress(ctx, queue)
-	})
 }
 
 // dialQueue returns a queue client that authenticates with the edge's token and TLS certificate.
@@ -112,25 +142,27 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 }
 
 // readWakeProgress reports how many functions are awake, according to a queue node's copy of the function
-// table.
-func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, error) {
+// table. It also returns the routed Services.
+func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, []*wire.RoutedService, error) {
+	var services []*wire.RoutedService
 	var records []*wire.FunctionRecord
 	scalerHasPublished := false
 	// The nil argument means that there is no earlier copy of the table, so all records are fetched.
 	for page, err := range queue.PullTable(ctx, nil) {
 		if err != nil {
-			return hold.Progress{}, err
+			return hold.Progress{}, nil, err
 		}
 		// The epoch numbers the terms of leading scalers, and is 0 until one has published the table.
 		scalerHasPublished = scalerHasPublished || page.GetDigest().GetVersion().GetEpoch() > 0
 		for _, record := range page.GetRecords() {
+			services = append(services, record.GetServices()...)
 			if !strings.HasPrefix(record.GetName(), job.FunctionKeyPrefix) {
 				records = append(records, record)
 			}
 		}
 	}
 	if !scalerHasPublished {
-		return hold.Progress{}, errors.New("no scaler has published the list of functions")
+		return hold.Progress{}, nil, errors.New("no scaler has published the list of functions")
 	}
-	return hold.ProgressOf(records), nil
+	return hold.ProgressOf(records), services, nil
 }

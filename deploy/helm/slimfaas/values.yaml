@@ -34,6 +34,8 @@ edge:
     targetCPUUtilizationPercentage: 0
     # Metrics in the format of autoscaling/v2, which replace the CPU target.
     metrics: []
+    # How fast to scale, in the format of autoscaling/v2.
+    behavior: {}
   # API key files (docs/operations/security.md) from Secrets in the release's namespace. key is the file's name in the
   # Secret.
   # Jobs cannot mount a Secret whose name starts with "slimfaas-".
@@ -119,6 +121,9 @@ jobs: false
 
 # Route existing Services through the edges (docs/guides/kubernetes-services.md).
 routedServices:
+  # If true, any watched namespace can opt in with a RoleBinding to the ClusterRole slimfaas-services.<release namespace>.
+  # The namespaces listed below are routed regardless.
+  enabled: false
   # The watched namespaces in which the scaler may write EndpointSlices: [shop]. It can then divert every Service there.
   namespaces: []
   # The edge ports to allocate, one for each port of a Service. They are opened in the edges' NetworkPolicy.
@@ -140,6 +145,9 @@ uninstallHook:
   enabled: true
   # How long to wait for the functions. Keep this below the --timeout of `helm uninstall`, by default 300 s.
   timeoutSeconds: 90
+  # The hook points routed Services at their pods, but closes those whose workloads restrict access or have invalid
+  # annotations. If true, it opens those too, and only your NetworkPolicies protect them.
+  openRestrictedServices: false
 
 # The Service "slimfaas", with port 5000 for callers and port 5003 for workers.
 service:

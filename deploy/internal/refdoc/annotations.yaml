@@ -375,7 +375,9 @@ sections:
         example: 10.0.0.0/8,192.168.1.20
         description: >-
           Admits these CIDRs and addresses to the function's TCP ports, in addition to internal callers. `all` admits everyone
-          who can reach the port, and `internal` adds nobody. An item applies to every TCP port, including those of Kubernetes
+          who can reach the port, and `internal` adds nobody. `namespace` admits the running pods of the function's Kubernetes
+          namespace, except those on the host's network; elsewhere it means `internal`.
+          An item applies to every TCP port, including those of Kubernetes
           Services, unless it starts with a port of `SlimFaas/Listen`, as in `2222=all`.
       - name: SlimFaas/TcpWakeOnData
         type: boolean or list of ports

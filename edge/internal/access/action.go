@@ -61,6 +61,7 @@ type Function interface {
 	Spec() *function.Specification
 	Trusts(netip.Addr) bool
 	TrustsRelay(netip.Addr) bool
+	IsNamespacePod(netip.Addr) bool
 	AcceptsEventsFrom(netip.Addr) bool
 }
 
@@ -84,4 +85,6 @@ type Resource struct {
 	Namespace string
 	// AllowFrom lists the networks that a TCP port admits besides internal callers.
 	AllowFrom []netip.Prefix
+	// AllowNamespace marks a TCP port that admits the pods of the function's Kubernetes namespace.
+	AllowNamespace bool
 }

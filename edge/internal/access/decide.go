@@ -42,8 +42,8 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return decideCall(p, r)
 	case Relay:
 		return allowIf(p.relaysTo(r.Function))
-	case Connect: // the function's visibility does not matter
-		return allowIf((!p.ViaTrustedProxy && p.isInternalTo(r.Function)) || anyPrefixContains(r.AllowFrom, p.Addr))
+	case Connect:
+		return decideConnect(p, r)
 	case ManageCall, ReadResult:
 		return decideStoredCall(p, r)
 	case ReportAnyMessage:
@@ -108,6 +108,13 @@ func decideCall(p *Principal, r Resource) Decision {
 		return DenyKeyHolder
 	}
 	return Allow
+}
+
+// decideConnect decides on a TCP port, where the function's visibility does not matter.
+func decideConnect(p *Principal, r Resource) Decision {
+	isInternal := !p.ViaTrustedProxy && p.isInternalTo(r.Function)
+	isAdmittedPod := r.AllowNamespace && r.Function != nil && r.Function.IsNamespacePod(p.Addr)
+	return allowIf(isInternal || isAdmittedPod || anyPrefixContains(r.AllowFrom, p.Addr))
 }
 
 // decideStoredCall requires the same permission and key as making the call.

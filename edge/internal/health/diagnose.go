@@ -19,6 +19,7 @@ const (
 	CertificateExpiring Kind = "certificate-expiring"
 	CertificateExpired  Kind = "certificate-expired"
 	MissingPermission   Kind = "missing-permission"
+	ServiceNotRouted    Kind = "service-not-routed"
 	PublicData          Kind = "public-data"
 	OpenWorkers         Kind = "open-workers"
 	NoAPIKeys           Kind = "no-api-keys"
@@ -124,6 +125,9 @@ func Diagnose(in *Installation, now time.Time) []Check {
 	}
 	if len(in.AmbiguousNames) > 0 {
 		results = append(results, checkDNSNames(in.AmbiguousNames))
+	}
+	if check, ok := checkServices(in); ok {
+		results = append(results, check)
 	}
 	if check, ok := checkTCPPorts(in); ok {
 		results = append(results, check)

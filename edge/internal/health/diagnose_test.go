@@ -103,6 +103,11 @@ func TestDiagnose(t *testing.T) {
 		"names without a proxy": {withAccess(&wire.AccessSettings{HasApiKeys: true, ProxyNames: []*wire.ProxyName{
 			{Name: "treafik", Error: "no such host"}, {Name: "shop", ReplicaAddresses: []string{"10.0.0.3"}},
 		}}), "unresolved-proxy unresolved-proxy", "", "treafik is not trusted"},
+		"a closed Service": {func(in *Installation) {
+			in.Processes[0].Status.ServiceProblems = []*wire.RoutedService{
+				{Name: "shop/db", Problem: "stays closed", Remedy: "Restore its selector."},
+			}
+		}, "service-not-routed", "", "Service shop/db stays closed."},
 		"a relay bypasses a rule": {withAccess(&wire.AccessSettings{HasApiKeys: true, RelayedPastRules: []string{"shop"}}),
 			"relay-bypasses-rule", "", "API key of shop"},
 		"public data with keys": {withAccess(&wire.AccessSettings{PublicData: true, HasApiKeys: true}), "", "", ""},

@@ -36,12 +36,15 @@ func (m *Manager) serveTCP(c *net.TCPConn, g *grant) {
 	}
 }
 
-// admits reports whether a caller may connect to a TCP port. It waits if the caller may be a new replica or job run.
+// admits reports whether a caller may connect to a TCP port. It waits if the caller may have just started.
 func (m *Manager) admits(g *grant, caller *access.Principal) bool {
-	port := access.Resource{Function: g.function, AllowFrom: g.port.AllowFrom}
+	port := access.Resource{Function: g.function, AllowFrom: g.port.AllowFrom, AllowNamespace: g.port.AllowNamespace}
 	if access.Decide(caller, access.Connect, port) == access.Allow {
 		return true
 	}
-	m.addressWaiter.Wait(m.tcpCtx, m.Functions, caller)
+	hasWaited := port.AllowNamespace && m.addressWaiter.WaitForPod(m.tcpCtx, g.function, caller)
+	if !hasWaited {
+		m.addressWaiter.Wait(m.tcpCtx, m.Functions, caller)
+	}
 	return access.Decide(caller, access.Connect, port) == access.Allow
 }

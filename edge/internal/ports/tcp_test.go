@@ -170,6 +170,34 @@ func TestNewReplicaIsAdmittedOnceItsAddressIsKnown(t *testing.T) {
 	f.expectDropped(outsider, "is not an internal caller")
 }
 
+func TestNamespacePodsAreAdmitted(t *testing.T) {
+	t.Parallel()
+	const pod, lostPod, refusal = "127.0.0.5", "127.0.0.6", "is not an internal caller"
+	f := start(t, edgetest.Config{})
+	server := startEcho(t)
+	grant := tcpGrant(t)
+	grant.AllowNamespace = true
+	internalOnly := tcpGrant(t)
+	withPods := func(pods *wire.Identity) *wire.FunctionRecord {
+		rec := record("db", server.port, grant, internalOnly)
+		rec.NamespacePods = pods
+		return rec
+	}
+	db := f.open(withPods(&wire.Identity{Pending: true}))
+	early := f.dial(pod, grant.Port)
+	outsider := f.dial(external, grant.Port)
+	testkit.Consistently(t, 50*time.Millisecond, "nothing wakes", func() bool {
+		return !db.Load().ActiveWithin(time.Hour)
+	})
+	f.apply(withPods(&wire.Identity{Addresses: []*wire.OwnAddress{{Ip: pod}, {Ip: lostPod, ExpiresUnixMs: 1}}}))
+	f.expect(early, greeting)
+	f.expectDropped(outsider, refusal)
+	f.expectDropped(f.dial(lostPod, grant.Port), refusal)
+	f.expectDropped(f.dial(pod, internalOnly.Port), refusal)
+	f.apply(withPods(&wire.Identity{}))
+	f.expectDropped(f.dial(pod, grant.Port), refusal)
+}
+
 func TestWakeOnData(t *testing.T) {
 	t.Parallel()
 	f, grant := start(t, edgetest.Config{}), tcpGrant(t)

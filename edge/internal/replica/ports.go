@@ -23,9 +23,10 @@ type Port struct {
 	// ServiceHost is NAME.NAMESPACE of that Service.
 	ServiceHost string
 	// AllowFrom lists the networks that a TCP port admits besides internal callers.
-	AllowFrom     []netip.Prefix
-	WakeOnData    bool // hold a TCP connection until its first byte before waking the function
-	ProxyProtocol bool // send a PROXY protocol header to the replica
+	AllowFrom      []netip.Prefix
+	AllowNamespace bool // also admit the pods of the function's namespace
+	WakeOnData     bool // hold a TCP connection until its first byte before waking the function
+	ProxyProtocol  bool // send a PROXY protocol header to the replica
 	// Refusal, if not empty, says why the function's access rules have come to forbid this TCP port.
 	Refusal string
 	// GrantedIn is the version of the record that has the grant. While a port moves between two functions, both may
@@ -38,6 +39,8 @@ type portGrants struct {
 	ports   []*Port
 	tcpOnly bool
 	spec    *function.Specification // of the record that has the grants; nil without ports
+	// namespacePods is the result of indexAddresses for the pods of the function's namespace.
+	namespacePods map[netip.Addr]int64
 }
 
 // withRecord returns the grants after rec has arrived. A scaler that does not know about ports closes none.
@@ -46,9 +49,10 @@ func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specific
 		return portGrants{}
 	}
 	if !rec.GetAssignsPorts() {
+		g.namespacePods = nil // nothing would report their exit
 		return g.withAccessRules(spec)
 	}
-	next := portGrants{tcpOnly: spec.TCPOnly}
+	next := portGrants{tcpOnly: spec.TCPOnly, namespacePods: indexAddresses(rec.GetNamespacePods())}
 	for _, grant := range rec.GetPorts() {
 		if grant.GetPort() == 0 || max(grant.GetPort(), grant.GetReplicaPort()) > math.MaxUint16 {
 			continue
@@ -56,7 +60,7 @@ func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specific
 		port := &Port{
 			Number: int(grant.GetPort()), ReplicaPort: int(grant.GetReplicaPort()), TCP: grant.GetTcp(),
 			ForService: grant.GetService() != "", WakeOnData: grant.GetWakeOnData(),
-			ProxyProtocol: grant.GetProxyProtocol(), GrantedIn: rec.GetVersion(),
+			ProxyProtocol: grant.GetProxyProtocol(), GrantedIn: rec.GetVersion(), AllowNamespace: grant.GetAllowNamespace(),
 		}
 		if name, _, _ := strings.Cut(grant.GetService(), ":"); name != "" {
 			port.ServiceHost = name + "." + rec.GetNamespace()

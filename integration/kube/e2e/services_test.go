@@ -183,7 +183,7 @@ func waitUntilTiersSleep(t *testing.T) {
 func (a *threeTiers) moveServices(t *testing.T) {
 	annotateTiers(t, "SlimFaas/Function=true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=600")
 	inApp(t, "annotate", "deployment", "backend", "redis", "SlimFaas/DefaultVisibility=Private")
-	inApp(t, "annotate", "deployment", "redis", "SlimFaas/TcpAllowFrom=internal")
+	inApp(t, "annotate", "deployment", "redis", "SlimFaas/TcpAllowFrom=namespace")
 	waitForExplanation(t, "backend", "Service backend selects its pods", true)
 	for _, tier := range tiers {
 		inApp(t, "patch", "service", tier, "-p",
@@ -192,18 +192,18 @@ func (a *threeTiers) moveServices(t *testing.T) {
 	binding := "create rolebinding slimfaas-services -n " + appNamespace + " --clusterrole=slimfaas-services " +
 		"--serviceaccount=" + routingNamespace + ":slimfaas-scaler"
 	waitForExplanation(t, "backend", "kubectl "+binding, true)
+	waitForExplanation(t, "backend", "still leads directly to its pods", true)
 	kubectl(t, strings.Fields(binding)...)
 	routedPorts(t, currentEdges(t))
 
-	waitForExplanation(t, "backend", "Service backend still has an Endpoints object", true)
-	waitForExplanation(t, "backend", "Service backend has EndpointSlices that this installation does not manage", true)
 	for _, tier := range tiers {
-		inApp(t, "delete", "endpoints", tier)
-		inApp(t, "delete", "endpointslice", "-l", "kubernetes.io/service-name="+tier+
-			",endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io")
+		waitForExplanation(t, tier, "still leads directly to its pods", false)
 		if err := a.call(); err != nil {
 			t.Errorf("after moving %s: %v", tier, err)
 		}
+	}
+	if left := inApp(t, "get", "endpoints", "-o", "name"); strings.Contains(left, "endpoints/") {
+		t.Errorf("the scaler did not delete %s", left)
 	}
 	waitForExplanation(t, "backend", "bypass the edge", false)
 }
@@ -324,6 +324,12 @@ func (a *threeTiers) callRedisFromOutside(t *testing.T) {
 
 func (a *threeTiers) restoreSelectors(t *testing.T) {
 	out := inRouting(t, "exec", "deploy/slimfaas-edge", "--", "/edge", "pre-uninstall")
+	// The backend and Redis are private, so only the frontend is opened.
+	listed := strings.Fields(inApp(t, "get", "endpointslices", "-o", "jsonpath={.items[*].endpoints[*].targetRef.name}"))
+	if len(listed) != 1 || !strings.HasPrefix(listed[0], "frontend-") || strings.Count(out, "stays closed") != 2 {
+		t.Errorf("the slices list %v after: %s", listed, out)
+	}
+	t.Log(out)
 	for _, tier := range tiers {
 		if want := "Service " + appNamespace + "/" + tier + " needs its selector back"; !strings.Contains(out, want) {
 			t.Errorf("%q is not in %s", want, out)
@@ -332,7 +338,7 @@ func (a *threeTiers) restoreSelectors(t *testing.T) {
 			`{"metadata":{"annotations":{"SlimFaas/TargetFunction":null}},"spec":{"selector":{"app":"`+tier+`"}}}`)
 	}
 	eventually(t, time.Minute, "the scaler's slices are gone", func() error {
-		if left := inApp(t, "get", "endpointslices", "-l", ownSlicesLabel, "-o", "name"); left != "" {
+		if left := inApp(t, "get", "endpointslices", "-l", "slimfaas.io/installation", "-o", "name"); left != "" {
 			return fmt.Errorf("%w: %s", errNotYet, left)
 		}
 		return nil

@@ -6,7 +6,26 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+// maxReportedServices keeps a status within wire.MaxBusMessage.
+const maxReportedServices = 20
+
+// serviceProblems returns the first routed Services that have a problem.
+func (a *App) serviceProblems() (problems []*wire.RoutedService) {
+	router, ok := a.Orchestrator.(orchestrator.ServiceRouter)
+	if !ok {
+		return nil
+	}
+	for _, service := range router.RoutedServices() {
+		if service.Problem != "" && len(problems) < maxReportedServices {
+			problems = append(problems, publisher.BuildService(service))
+		}
+	}
+	return problems
+}
 
 // routeServices keeps Kubernetes Services pointed at the edges until ctx is done. It does nothing on other
 // platforms.

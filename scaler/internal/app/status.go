@@ -38,6 +38,7 @@ func (a *App) respondWithStatus(ctx context.Context, replySubject string) {
 		}
 		status.VanishedFunctions = vanishedNotes(a.vanishedFunctions(ctx))
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
+		status.ServiceProblems = a.serviceProblems()
 	}
 	if err := a.bus.Respond(replySubject, &wire.ExplainResponse{Status: status}); err != nil {
 		a.Log.Debug("status not sent", "err", err)

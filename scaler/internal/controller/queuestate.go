@@ -25,6 +25,7 @@ type queueState struct {
 	edgeExpiredAt map[string]time.Time // edges whose session expired without a clean shutdown, by name
 	scalers       []string             // with a live session
 	keepAwake     *keepAwakeRequest    // nil if there is no request
+	handover      hold.Handover
 }
 
 // keepAwakeRequest is an operator's request to keep every function awake.
@@ -136,6 +137,7 @@ func newQueueState(snapshot queueSnapshot) queueState {
 			requestedAt: toLocal(request.Since), dependencyWaitEndsAt: toLocal(request.Since).Add(request.OrderTimeout),
 		}
 	}
+	state.handover = hold.FindHandover(snapshot.response.GetOverrides())
 	for _, session := range snapshot.response.GetSessions() {
 		switch {
 		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() &&

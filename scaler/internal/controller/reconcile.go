@@ -138,6 +138,9 @@ func (t *leaderTerm) reconcile(
 	}
 	t.requestScaleUps(ctx)
 	records = append(records, t.updateRecordsWithoutWorkload(now, workloads)...)
+	if record := t.syncServices(now); record != nil {
+		records = append(records, record)
+	}
 	if !isFirstPass || len(records) <= maxInitialAnnouncements {
 		for _, record := range records {
 			t.announceRecord(record)
@@ -254,6 +257,7 @@ func (t *leaderTerm) decisionInputs(
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
 		// idle time. So does one that started while SlimFaas was down.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, maxTime(fn.ScaledFromZeroAt, fn.StartedUnseenAt))
+		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.BypassEndedAt)
 		// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
 		// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
 		// an absent worker or a paused function for days. The next leader sees them in the queue, so their

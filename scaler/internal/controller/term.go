@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -44,6 +45,8 @@ type leaderTerm struct {
 	inheritedJobs []*wire.FunctionRecord
 
 	groups decide.Groups
+
+	publishedServices []orchestrator.ServiceStatus
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from

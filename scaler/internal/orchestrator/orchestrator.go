@@ -119,6 +119,10 @@ type Workload struct {
 	Images  []string
 	// ServicePorts are the ports of the Kubernetes Services that name the function, in a stable order.
 	ServicePorts []ServicePort
+	// IsBypassed means that one of those Services still sends connections past the edges, where nobody counts them.
+	IsBypassed bool
+	// NamespacePods identifies all pods of its namespace. It is nil outside Kubernetes, and if no port admits them.
+	NamespacePods *Identity
 	// SharesHostAddress means that its replicas have their host's address, which is known even while it has none.
 	SharesHostAddress bool
 

@@ -34,6 +34,7 @@ func BuildRecord(
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
 		Unreachable:           f.UnreachableReason,
+		NamespacePods:         BuildIdentity(f.NamespacePods),
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
@@ -58,6 +59,7 @@ func BuildGrants(ports []workload.Port) (grants []*wire.PortGrant) {
 		grant := &wire.PortGrant{
 			Port: uint32(port.Port), ReplicaPort: uint32(port.ReplicaPort), Tcp: port.TCP, Service: port.Service,
 			WakeOnData: port.Options.WakeOnData, ProxyProtocol: port.Options.ProxyProtocol,
+			AllowNamespace: port.Options.AllowNamespace,
 		}
 		for _, network := range port.Options.AllowFrom {
 			grant.AllowFrom = append(grant.AllowFrom, network.String())

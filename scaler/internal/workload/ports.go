@@ -72,6 +72,8 @@ func (f *Function) claimedPorts() []Port {
 	add := func(port Port, optionsKey int) {
 		if port.TCP {
 			port.Options = f.Spec.TCPOptionsFor(optionsKey)
+			// Outside Kubernetes, "namespace" means "internal".
+			port.Options.AllowNamespace = port.Options.AllowNamespace && f.NamespacePods != nil
 		}
 		ports = append(ports, port)
 	}

@@ -152,3 +152,30 @@ func TestPortHasOneStableOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestNamespaceMeansInternalOutsideKubernetes(t *testing.T) {
+	t.Parallel()
+	for _, pods := range []*orchestrator.Identity{nil, {}} {
+		s := newPortSet()
+		s.WorkloadChanged(orchestrator.Workload{Key: "db", Name: "db", NamespacePods: pods, Annotations: map[string]string{
+			function.AnnotationListen: "5432/tcp", function.AnnotationTCPAllowFrom: "namespace",
+		}})
+		got := s.Snapshot().Functions["db"].Ports[0].Options
+		if got.AllowNamespace != (pods != nil) || !got.HasAllowFrom || len(got.AllowFrom) > 0 {
+			t.Errorf("with the pods %v: %+v", pods, got)
+		}
+	}
+}
+
+func TestIdleTimeoutRestartsWhenBypassEnds(t *testing.T) {
+	t.Parallel()
+	for replicas := range 2 {
+		s := newPortSet()
+		for _, isBypassed := range []bool{true, false, false} {
+			s.WorkloadChanged(orchestrator.Workload{Key: "db", Name: "db", DesiredReplicas: replicas, IsBypassed: isBypassed})
+		}
+		if got := s.Snapshot().Functions["db"].BypassEndedAt; got.IsZero() != (replicas == 0) {
+			t.Errorf("with %d replicas: %v", replicas, got)
+		}
+	}
+}

@@ -32,6 +32,8 @@ type Function struct {
 	// StartedUnseenAt is the latest start among the replicas that it had at FirstSeenAt, or zero. SlimFaas may have been
 	// down at that time, so that no stored activity covers the start.
 	StartedUnseenAt time.Time
+	// BypassEndedAt is when IsBypassed last became false while it was awake. Its idle timeout starts anew then.
+	BypassEndedAt time.Time
 	// DeployedAt is when its pod template changed while it slept. It is zero again once it has run and gone
 	// back to sleep.
 	DeployedAt time.Time
@@ -284,6 +286,10 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	if old != nil {
 		fn.FirstSeenAt, fn.CreatedAfterSync, fn.ScaledFromZeroAt = old.FirstSeenAt, old.CreatedAfterSync, old.ScaledFromZeroAt
 		fn.StartedUnseenAt = old.StartedUnseenAt
+		fn.BypassEndedAt = old.BypassEndedAt
+		if old.IsBypassed && !workload.IsBypassed && workload.DesiredReplicas > 0 {
+			fn.BypassEndedAt = s.now()
+		}
 		if old.DesiredReplicas == 0 && workload.DesiredReplicas > 0 {
 			fn.ScaledFromZeroAt = s.now()
 		}

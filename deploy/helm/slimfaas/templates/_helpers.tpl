@@ -61,9 +61,9 @@ secret:
   {{- end }}
 {{- end }}
 
-{{- /* slimfaas.servicePorts ROOT is the edge ports for Services, or nothing if no namespace has opted in. */}}
+{{- /* slimfaas.servicePorts ROOT is the edge ports for Services, or nothing if no Service may be routed. */}}
 {{- define "slimfaas.servicePorts" -}}
-{{ if (.Values.routedServices).namespaces }}{{ .Values.routedServices.ports | default "21000-21999" }}{{ end }}
+{{ if or (.Values.routedServices).enabled (.Values.routedServices).namespaces }}{{ .Values.routedServices.ports | default "21000-21999" }}{{ end }}
 {{- end }}
 
 {{- /* slimfaas.policyPorts RANGES turns "20000-20999,5432" into the ports of a NetworkPolicy rule. */}}

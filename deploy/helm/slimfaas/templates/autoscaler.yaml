@@ -8,6 +8,9 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: slimfaas-edge}
   minReplicas: {{ $autoscaling.minReplicas | default 2 }}
   maxReplicas: {{ $autoscaling.maxReplicas | default 20 }}
+  {{- with $autoscaling.behavior }}
+  behavior: {{ toJson . }}
+  {{- end }}
   metrics:
     {{- if $autoscaling.metrics }}
     {{- toYaml $autoscaling.metrics | nindent 4 }}

@@ -2,7 +2,8 @@
 {{- if dig "enabled" true $hook }}
 {{- $timeout := $hook.timeoutSeconds | default 90 | int }}
 {{- $edgeEnv := include "slimfaas.env" (list (include "slimfaas.edgeEnv" .) .Values.edge.env) | fromYamlArray }}
-# Wakes every function before the scalers are removed. The command exits with 0 whatever happens, at the latest after its timeout.
+# Wakes every function and hands the routed Services over, before the scalers are removed.
+# The command exits with 0 whatever happens, at the latest after its timeout.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -32,7 +33,7 @@ spec:
       containers:
         - name: wake-all
           image: {{ include "slimfaas.image" (list . "edge") }}
-          args: [pre-uninstall, --timeout, {{ $timeout }}s]
+          args: [pre-uninstall, --timeout, {{ $timeout }}s{{ if $hook.openRestrictedServices }}, --open-restricted-services{{ end }}]
           env:
             {{- range $edgeEnv }}
             {{- if eq .name "EDGE_QUEUE_API" }}

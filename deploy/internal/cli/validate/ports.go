@@ -37,12 +37,14 @@ func (r *Report) checkServiceForFunction(n *yaml.Node) {
 		Spec     struct {
 			Type      string
 			ClusterIP string `yaml:"clusterIP"`
+			Affinity  string `yaml:"sessionAffinity"`
 			Selector  map[string]string
 			Ports     []struct {
 				Port        int
 				Protocol    string
 				Name        string
 				AppProtocol string `yaml:"appProtocol"`
+				TargetPort  any    `yaml:"targetPort"`
 			}
 		}
 	}
@@ -67,14 +69,24 @@ func (r *Report) checkServiceForFunction(n *yaml.Node) {
 	case len(spec.Selector) > 0:
 		addError("%s has no effect while the Service has a selector; remove spec.selector", key)
 	}
+	var served []function.ServicePort
 	for _, port := range object.Spec.Ports {
 		if port.Protocol != "" && port.Protocol != "TCP" {
 			r.addWarning(n.Line, object.Metadata.Name,
 				fmt.Sprintf("the port %d is not served: %s is not supported", port.Port, port.Protocol))
-		} else if !function.IsHTTPServicePort(port.Name, port.AppProtocol) {
+			continue
+		}
+		_, isNamed := port.TargetPort.(string)
+		served = append(served, function.ServicePort{
+			Port: port.Port, Name: port.Name, AppProtocol: port.AppProtocol, HasNamedTargetPort: isNamed,
+		})
+		if !function.IsHTTPServicePort(port.Name, port.AppProtocol) {
 			target := metadata{Name: object.Metadata.Annotations[key], Namespace: object.Metadata.Namespace}
 			r.tcpTargets = append(r.tcpTargets, target)
 		}
+	}
+	for _, warning := range function.RoutedServiceWarnings(object.Metadata.Name, object.Spec.Affinity, served) {
+		r.addWarning(n.Line, object.Metadata.Name, warning)
 	}
 }
 

@@ -5,3 +5,4 @@ kind: ClusterRole
 metadata: {name: slimfaas-services, labels: {app.kubernetes.io/part-of: slimfaas}}
 rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [create, update, delete]}
+  - {apiGroups: [""], resources: [endpoints], verbs: [get, delete]}

@@ -6,6 +6,7 @@ package addresswait
 
 import (
 	"context"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -29,12 +30,21 @@ func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *acces
 	if !caller.MayGainPermissions() || !functions.MayBeStarting(caller.Addr) {
 		return false
 	}
+	return w.hold(ctx, caller.Addr, functions.WaitForAddress)
+}
+
+// WaitForPod is like Wait, for a caller that may be any new pod of a function's namespace.
+func (w *Waiter) WaitForPod(ctx context.Context, f *replica.Function, caller *access.Principal) bool {
+	return f.MayBeStartingPod(caller.Addr) && w.hold(ctx, caller.Addr, f.WaitForPodAddress)
+}
+
+func (w *Waiter) hold(ctx context.Context, addr netip.Addr, wait func(context.Context, netip.Addr)) bool {
 	defer w.waiters.Add(-1)
 	if w.waiters.Add(1) > maxWaiters {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	functions.WaitForAddress(ctx, caller.Addr)
+	wait(ctx, addr)
 	return true
 }

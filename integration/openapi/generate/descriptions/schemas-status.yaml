@@ -76,6 +76,7 @@ schemas:
       ReplicaPort: The replica's port that receives the traffic. Absent if it is the port that receives calls.
       Protocol: "`http` or `tcp`."
       Service: The name and port of the Kubernetes Service for which the port was allocated.
+      AllowNamespace: True if a TCP port admits the pods of the function's Kubernetes namespace.
       AllowFrom: The CIDRs that a TCP port admits in addition to internal callers.
       WakeOnData: True if a TCP connection wakes the function only after the client's first byte.
       ProxyProtocol: True if the edge sends a PROXY protocol v2 header to the replica.

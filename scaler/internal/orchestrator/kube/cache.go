@@ -56,6 +56,8 @@ type workloadObject struct {
 	images          []string
 	namedPorts      []corev1.ContainerPort
 	usesHostNetwork bool
+	// directAccessRefusal is the result of findDirectAccessRefusal. putObject sets it.
+	directAccessRefusal string
 }
 
 // revision returns a version that changes with the object's spec but not with its status. It also changes
@@ -114,6 +116,9 @@ type clusterCache struct {
 	unscalableOwners map[string]workloadRef
 	routing          serviceRouting
 	claims           *addressClaims
+	namespacePods    namespacePods
+	admitsNamespace  map[workloadRef]bool      // the workloads for which mayAdmitNamespace is true
+	leavingUntil     map[workloadRef]time.Time // see delaysDeletion
 	deletedFunctions map[workloadRef]deletedFunction
 	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }
@@ -129,6 +134,7 @@ func newClusterCache(namespace string) *clusterCache {
 		ownPodRequests: map[string]podResourceRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
 		unscalableOwners: map[string]workloadRef{}, routing: newServiceRouting(),
 		claims: &addressClaims{}, deletedFunctions: map[workloadRef]deletedFunction{},
+		namespacePods: namespacePods{}, admitsNamespace: map[workloadRef]bool{}, leavingUntil: map[workloadRef]time.Time{},
 	}
 }
 
@@ -165,7 +171,7 @@ func relevantAnnotations(objectAnnotations, templateAnnotations map[string]strin
 	merged := map[string]string{}
 	for _, annotations := range []map[string]string{objectAnnotations, templateAnnotations} {
 		for key, value := range annotations {
-			if function.IsSlimFaasKey(key) || strings.HasPrefix(key, "prometheus.io/") {
+			if function.IsSlimFaasKey(key) || strings.HasPrefix(key, "prometheus.io/") || function.IsNearMiss(key) {
 				merged[key] = value
 			}
 		}
@@ -274,7 +280,12 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 			o.previousContainerNames = old.containerNames
 		}
 	}
+	o.directAccessRefusal = findDirectAccessRefusal(cluster.workloads[o.workloadRef], o)
 	cluster.workloads[o.workloadRef] = o
+	delete(cluster.admitsNamespace, o.workloadRef)
+	if o.mayAdmitNamespace() {
+		cluster.admitsNamespace[o.workloadRef] = true
+	}
 	changed = append(changed, o.workloadRef)
 	if o.dotnetImage != "" && cluster.dotnetSlimFaasByNamespace[o.namespace] == "" {
 		cluster.dotnetSlimFaasByNamespace[o.namespace] = o.name
@@ -286,6 +297,7 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
 	cluster.rememberIfPodsRemain(time.Now(), r)
 	delete(cluster.workloads, r)
+	delete(cluster.admitsNamespace, r)
 	delete(cluster.podCreateErrors, r)
 	delete(cluster.replicaChanges, r)
 	if r.kind == kindStatefulSet && cluster.dotnetSlimFaasByNamespace[r.namespace] == r.name {
@@ -474,6 +486,13 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		StopsUnreadyFirst: r.kind == kindDeployment,
 	}
 	w.ServicePorts, w.DriverWarnings = cluster.routing.describe(o)
+	if reason := cluster.routing.bypassReason(o); reason != "" {
+		w.IsBypassed = true
+		w.NoScaleDownReason = cmp.Or(w.NoScaleDownReason, reason)
+	}
+	if cluster.admitsNamespace[r] {
+		w.NamespacePods = cluster.namespacePods.merged(r.namespace)
+	}
 	if o.replicas > 0 {
 		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}

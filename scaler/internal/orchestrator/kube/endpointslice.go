@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -80,66 +79,8 @@ func edgePortOf(slice *discoveryv1.EndpointSlice) int {
 	return int(*slice.Ports[0].Port)
 }
 
-// sliceWrite creates a slice if current is nil, deletes it if desired is nil, and otherwise updates it.
-type sliceWrite struct {
-	name, service    objectName
-	current, desired *discoveryv1.EndpointSlice
-}
-
-// slicePlan is what must change so that the routed Services point at the edges.
-type slicePlan struct {
-	writes    []sliceWrite
-	shortages map[objectName]string // why a Service lacks an edge port
-}
-
-// planSlices compares the slices with the Services and the edges. A standby only changes which edges a slice
-// lists. The leader also allocates ports, and creates and deletes slices.
-func (r *serviceRouting) planSlices(
-	now time.Time, allocator *portAllocator, reports map[string]orchestrator.EdgePorts, isLeading bool,
-) slicePlan {
-	in := &allocationInput{
-		now: now, portRange: r.portRange, claims: r.portClaims(), portsInSlice: map[int]bool{}, edges: r.edges,
-		reports: reports, isLeading: isLeading,
-	}
-	for _, slice := range r.ownSlices {
-		in.portsInSlice[edgePortOf(slice)] = true
-	}
-	assigned := allocator.assign(in)
-
-	plan := slicePlan{shortages: map[objectName]string{}}
-	obsolete := maps.Clone(r.ownSlices)
-	for _, claim := range in.claims {
-		service, port := r.services[claim.service], assigned[claim.portKey]
-		if port == 0 {
-			if isLeading {
-				plan.shortages[claim.service] = in.explainShortage()
-			}
-			continue
-		}
-		for _, family := range service.families {
-			name := sliceName(claim.service, claim.portName, family)
-			current := r.ownSlices[name]
-			delete(obsolete, name)
-			if !isLeading && edgePortOf(current) != port {
-				continue
-			}
-			desired := r.newSlice(service, claim.portName, family, port)
-			desired.Endpoints = r.chooseEndpoints(family, port, current, reports)
-			if !isUpToDate(current, desired) {
-				plan.writes = append(plan.writes, sliceWrite{name, claim.service, current, desired})
-			}
-		}
-	}
-	if isLeading {
-		for name, slice := range obsolete {
-			plan.writes = append(plan.writes, sliceWrite{name: name, service: r.serviceOfSlice[name], current: slice})
-		}
-	}
-	return plan
-}
-
 // portClaims returns the TCP ports of all routed Services, in a stable order. A Service keeps its edge ports while
-// its function is missing or invalid; no edge listens on them then.
+// its function is missing or invalid.
 func (r *serviceRouting) portClaims() (claims []portClaim) {
 	for _, s := range r.services {
 		for i := range s.ports {
@@ -162,17 +103,15 @@ func (r *serviceRouting) portClaims() (claims []portClaim) {
 
 // newSlice returns a slice without endpoints. The Service owns it, so that Kubernetes deletes both together.
 func (r *serviceRouting) newSlice(
-	s *routedService, portName string, family discoveryv1.AddressType, edgePort int,
+	s *routedService, servicePort *corev1.ServicePort, family discoveryv1.AddressType, number int,
 ) *discoveryv1.EndpointSlice {
-	port := discoveryv1.EndpointPort{Name: &portName, Port: new(int32(edgePort)), Protocol: new(corev1.ProtocolTCP)}
-	for i := range s.ports {
-		if s.ports[i].Name == portName {
-			port.AppProtocol = s.ports[i].AppProtocol
-		}
+	port := discoveryv1.EndpointPort{
+		Name: &servicePort.Name, Port: new(int32(number)), Protocol: new(cmp.Or(servicePort.Protocol, corev1.ProtocolTCP)),
+		AppProtocol: servicePort.AppProtocol,
 	}
 	return &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: s.namespace, Name: sliceName(s.objectName, portName, family).name,
+			Namespace: s.namespace, Name: sliceName(s.objectName, servicePort.Name, family).name,
 			Labels: map[string]string{
 				discoveryv1.LabelServiceName: s.name, discoveryv1.LabelManagedBy: sliceManager,
 				installationLabel: r.ownNamespace,
@@ -224,9 +163,9 @@ func isUpToDate(current, desired *discoveryv1.EndpointSlice) bool {
 		equality.Semantic.DeepEqual(current.Endpoints, desired.Endpoints)
 }
 
-// trimSlice is the informer transform for EndpointSlices. Of other managers' slices, it keeps only two labels.
+// trimSlice is the informer transform for EndpointSlices. Of those that no scaler wrote, it keeps only two labels.
 func trimSlice(object any) (any, error) {
-	if s, ok := object.(*discoveryv1.EndpointSlice); ok && s.Labels[discoveryv1.LabelManagedBy] != sliceManager {
+	if s, ok := object.(*discoveryv1.EndpointSlice); ok && s.Labels[installationLabel] == "" {
 		s.Labels = map[string]string{
 			discoveryv1.LabelServiceName: s.Labels[discoveryv1.LabelServiceName],
 			discoveryv1.LabelManagedBy:   s.Labels[discoveryv1.LabelManagedBy],

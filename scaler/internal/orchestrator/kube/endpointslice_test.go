@@ -81,8 +81,11 @@ func (f *routingFixture) report(edge string, open ...uint32) {
 }
 
 func (f *routingFixture) reconcile(isLeading bool) slicePlan {
-	plan := f.routing.planSlices(f.now, &f.allocator, f.reports, isLeading)
+	plan := f.planSlices(f.now, &f.allocator, f.reports, isLeading)
 	for _, write := range plan.writes {
+		for _, leftover := range write.leftovers {
+			f.routing.removeSlice(objectName{leftover.Namespace, leftover.Name})
+		}
 		if write.desired == nil {
 			f.routing.removeSlice(write.name)
 		} else {
@@ -115,7 +118,7 @@ func TestServicePortChoosesProtocolAndReplicaPort(t *testing.T) {
 		replicaPort int
 		isTCP       bool
 	}{
-		{corev1.ServicePort{}, 80, true},
+		{corev1.ServicePort{Name: "tcp"}, 80, true},
 		{corev1.ServicePort{Name: "http", TargetPort: intstr.FromInt32(8080)}, 8080, false},
 		{corev1.ServicePort{Name: "http-api", TargetPort: intstr.FromString("app")}, 3000, false},
 		{corev1.ServicePort{Name: "https", TargetPort: intstr.FromString("proxy")}, 4180, true},
@@ -131,6 +134,22 @@ func TestServicePortChoosesProtocolAndReplicaPort(t *testing.T) {
 		}}
 		if w := f.workload(); !slices.Equal(w.ServicePorts, want) || len(w.DriverWarnings) > 0 {
 			t.Errorf("%+v: ports %+v, warnings %q", c.port, w.ServicePorts, w.DriverWarnings)
+		}
+	}
+}
+
+func TestMisleadingServiceSettingsAreExplained(t *testing.T) {
+	t.Parallel()
+	for want, spec := range map[string]corev1.ServiceSpec{
+		"unnamed port 80": {},
+		"ClientIP":        {SessionAffinity: corev1.ServiceAffinityClientIP},
+		"ingress-nginx":   {Ports: []corev1.ServicePort{{Name: "tcp", Port: 80}, {Name: "http", Port: 81}}},
+	} {
+		f := newRoutingFixture(21001)
+		f.addService("ns", "shop", spec)
+		f.reconcile(true)
+		if w := f.workload(); !w.ServicePorts[0].TCP || !strings.Contains(fmt.Sprint(w.DriverWarnings), want) {
+			t.Errorf("ports %v, warnings %q, want %q", w.ServicePorts, w.DriverWarnings, want)
 		}
 	}
 }
@@ -195,8 +214,8 @@ func TestForeignSlicesAreReportedAndLeftAlone(t *testing.T) {
 		t.Errorf("writes %+v, want one creation", writes)
 	}
 	got := f.workload().DriverWarnings
-	if len(got) != 2 || !strings.HasSuffix(got[0], "kubectl delete -n ns endpoints shop") ||
-		!strings.HasSuffix(got[1], "kubectl delete -n ns endpointslice a b") {
+	if len(got) != 2 || !strings.Contains(got[0], "unnamed port 80") ||
+		!strings.HasSuffix(got[1], "kubectl delete -n ns endpointslice b") {
 		t.Errorf("warnings %q", got)
 	}
 }
@@ -304,7 +323,7 @@ func TestPortsAreUniqueAndStable(t *testing.T) {
 			case 3:
 				f.allocator = portAllocator{}
 			case 4:
-				f.routing.planSlices(f.now, &f.allocator, f.reports, true)
+				f.planSlices(f.now, &f.allocator, f.reports, true)
 			}
 			f.now = f.now.Add(time.Duration(random.IntN(8)) * time.Second)
 			f.reconcile(random.IntN(3) > 0)

@@ -24,6 +24,7 @@ const (
 	reasonNotRestored        = "NotRestored"
 	reasonInvalidAnnotations = "InvalidAnnotations"
 	reasonFailedStart        = "FailedStart"
+	reasonServiceClosed      = "ServiceClosed"
 )
 
 const (

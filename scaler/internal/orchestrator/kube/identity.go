@@ -139,13 +139,14 @@ func hasExited(pod *corev1.Pod) bool {
 // affects, and returns the workloads. The caller holds mu.
 func (s *watchSession) updateClaims(name objectName, pod *corev1.Pod) (changed []workloadRef) {
 	for _, rival := range s.sessionCache.claims.update(time.Now(), name, pod) {
+		changed = appendMissing(changed, s.sessionCache.updateNamespacePod(objectName{rival.Namespace, rival.Name}, rival))
 		if owner, ok := podOwner(rival); ok {
 			changed = append(changed, owner)
 		} else if controller := metav1.GetControllerOfNoCopy(rival); controller != nil && controller.Kind == kindJob {
 			s.republishRuns(controller.Name)
 		}
 	}
-	return changed
+	return appendMissing(changed, s.sessionCache.updateNamespacePod(name, pod))
 }
 
 // republishRuns publishes the named runs again, or all runs if none is named.

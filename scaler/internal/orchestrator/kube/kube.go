@@ -24,6 +24,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -81,6 +82,8 @@ type Driver struct {
 	log            *slog.Logger
 	listCount      atomic.Uint64
 	claims         atomic.Pointer[addressClaims] // those of cluster, for the watch of jobs
+	handover       atomic.Pointer[hold.Handover] // see serviceState
+	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
 	mu                       sync.Mutex
 	cluster                  *clusterCache        // nil until the first listing completes

@@ -79,6 +79,7 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 // setLeading records whether this scaler is the elected leader of the scalers. Only the leader records
 // warning Events.
 func (d *Driver) setLeading(leading bool) {
+	d.handover.Store(nil)
 	d.mu.Lock()
 	d.lastProblemCheck = nil
 	if leading {

@@ -15,9 +15,10 @@ import (
 // problemCheckState is what reportProblems saw of one workload (a Deployment or StatefulSet) last time. It
 // prevents the same warning Event from being recorded at every change.
 type problemCheckState struct {
-	uid          string
-	annotations  map[string]string
-	startFailure string
+	uid            string
+	annotations    map[string]string
+	startFailure   string
+	closedServices string
 }
 
 // reportProblems records warning Events for a workload's new problems, if this scaler is the leader. The
@@ -44,7 +45,13 @@ func (d *Driver) reportProblems(r workloadRef) {
 	if failure != "" && failure != lastCheck.startFailure {
 		d.recordEvent(o, corev1.EventTypeWarning, reasonFailedStart, failure)
 	}
-	d.lastProblemCheck[r] = problemCheckState{uid: o.uid, annotations: o.annotations, startFailure: failure}
+	closed := d.cluster.routing.describeClosedServices(o)
+	if closed != "" && closed != lastCheck.closedServices {
+		d.recordEvent(o, corev1.EventTypeWarning, reasonServiceClosed, closed)
+	}
+	d.lastProblemCheck[r] = problemCheckState{
+		uid: o.uid, annotations: o.annotations, startFailure: failure, closedServices: closed,
+	}
 }
 
 // annotationProblems lists what is invalid or ignored in the annotations of a function, or of a workload that was

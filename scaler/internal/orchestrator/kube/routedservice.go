@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/hold"
 )
 
 // servicesGuide is the page that explains how to route a Service through the edges.
@@ -30,6 +31,9 @@ type routedService struct {
 	refusal  string     // why the Service cannot be routed, or empty
 	families []discoveryv1.AddressType
 	ports    []corev1.ServicePort
+
+	hasSelector bool
+	warnings    []string // about settings that work differently through the edges
 }
 
 // newRoutedService returns nil for a Service without the annotation.
@@ -42,7 +46,7 @@ func newRoutedService(s *corev1.Service) *routedService {
 		objectName: objectName{s.Namespace, s.Name}, uid: s.UID, ports: s.Spec.Ports,
 		// With several namespaces, users know the function as name.namespace.
 		target:  objectName{s.Namespace, strings.TrimSuffix(strings.TrimSpace(target), "."+s.Namespace)},
-		refusal: serviceRefusal(&s.Spec),
+		refusal: serviceRefusal(&s.Spec), hasSelector: len(s.Spec.Selector) > 0, warnings: serviceWarnings(s),
 	}
 	for _, family := range s.Spec.IPFamilies {
 		routed.families = append(routed.families, discoveryv1.AddressType(family))
@@ -51,6 +55,19 @@ func newRoutedService(s *corev1.Service) *routedService {
 		routed.families = []discoveryv1.AddressType{discoveryv1.AddressTypeIPv4}
 	}
 	return routed
+}
+
+func serviceWarnings(s *corev1.Service) []string {
+	var ports []function.ServicePort
+	for i := range s.Spec.Ports {
+		if p := &s.Spec.Ports[i]; isTCPPort(p) {
+			ports = append(ports, function.ServicePort{
+				Port: int(p.Port), Name: p.Name, AppProtocol: *cmp.Or(p.AppProtocol, new("")),
+				HasNamedTargetPort: p.TargetPort.Type == intstr.String,
+			})
+		}
+	}
+	return function.RoutedServiceWarnings(s.Name, string(s.Spec.SessionAffinity), ports)
 }
 
 // serviceRefusal returns why a Service cannot be routed through the edges, or "" if it can.
@@ -112,8 +129,11 @@ type serviceRouting struct {
 	byTarget     map[objectName][]*routedService // sorted by name
 	// ownSlices are the EndpointSlices of this installation. They are the only record of the allocated ports.
 	ownSlices map[objectName]*discoveryv1.EndpointSlice
-	// foreignSlices holds the manager of every other slice, by Service and by the slice's name.
-	foreignSlices   map[objectName]map[string]string
+	// handover is the input of the same name in serviceState, and statuses the result of the last plan.
+	handover *hold.Handover
+	statuses map[objectName]serviceStatus
+	// slicesByService holds the slices of all managers, by Service and by the slice's name.
+	slicesByService map[objectName]map[string]*discoveryv1.EndpointSlice
 	serviceOfSlice  map[objectName]objectName
 	slicesForbidden map[string]bool       // namespaces whose slices may not be read; "" means all
 	sliceErrors     map[objectName]string // why a Service's slices could not be written
@@ -123,8 +143,9 @@ type serviceRouting struct {
 func newServiceRouting() serviceRouting {
 	return serviceRouting{
 		services: map[objectName]*routedService{}, byTarget: map[objectName][]*routedService{},
-		ownSlices: map[objectName]*discoveryv1.EndpointSlice{}, foreignSlices: map[objectName]map[string]string{},
-		serviceOfSlice: map[objectName]objectName{}, slicesForbidden: map[string]bool{},
+		ownSlices:       map[objectName]*discoveryv1.EndpointSlice{},
+		slicesByService: map[objectName]map[string]*discoveryv1.EndpointSlice{},
+		serviceOfSlice:  map[objectName]objectName{}, slicesForbidden: map[string]bool{},
 		sliceErrors: map[objectName]string{}, edges: map[string]edgePod{},
 	}
 }
@@ -177,14 +198,13 @@ func (r *serviceRouting) putSlice(slice *discoveryv1.EndpointSlice) []workloadRe
 	service := objectName{slice.Namespace, slice.Labels[discoveryv1.LabelServiceName]}
 	changed := r.removeSlice(name)
 	r.serviceOfSlice[name] = service
-	if slice.Labels[discoveryv1.LabelManagedBy] == sliceManager && slice.Labels[installationLabel] == r.ownNamespace {
+	if r.isOwn(slice) {
 		r.ownSlices[name] = slice
-	} else {
-		if r.foreignSlices[service] == nil {
-			r.foreignSlices[service] = map[string]string{}
-		}
-		r.foreignSlices[service][slice.Name] = slice.Labels[discoveryv1.LabelManagedBy]
 	}
+	if r.slicesByService[service] == nil {
+		r.slicesByService[service] = map[string]*discoveryv1.EndpointSlice{}
+	}
+	r.slicesByService[service][slice.Name] = slice
 	return appendMissing(changed, r.targetsOf(service))
 }
 
@@ -195,9 +215,9 @@ func (r *serviceRouting) removeSlice(name objectName) []workloadRef {
 	}
 	delete(r.serviceOfSlice, name)
 	delete(r.ownSlices, name)
-	delete(r.foreignSlices[service], name.name)
-	if len(r.foreignSlices[service]) == 0 {
-		delete(r.foreignSlices, service)
+	delete(r.slicesByService[service], name.name)
+	if len(r.slicesByService[service]) == 0 {
+		delete(r.slicesByService, service)
 	}
 	return r.targetsOf(service)
 }
@@ -272,28 +292,23 @@ func (r *serviceRouting) describe(o *workloadObject) (ports []orchestrator.Servi
 				warnings = append(warnings, function.UnservedServiceWarning(address, "it has no edge port yet"))
 			}
 		}
-		warnings = append(warnings, r.foreignSliceWarnings(s)...)
+		warnings = slices.Concat(warnings, s.warnings, r.foreignSliceWarnings(s))
 	}
 	return ports, warnings
 }
 
-// foreignSliceWarnings reports what else sends a routed Service's traffic somewhere. Kubernetes keeps a Service's
-// Endpoints and slices when its selector is removed, and mirrors those Endpoints into further slices.
-func (r *serviceRouting) foreignSliceWarnings(s *routedService) (warnings []string) {
-	const consequence = ", so some connections bypass the edge or fail; run: kubectl delete -n "
-	managers := r.foreignSlices[s.objectName]
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(managers)), func(name string) bool {
-		return managers[name] == mirroringManager
+// foreignSliceWarnings reports the slices of other managers than Kubernetes, which the scaler never deletes.
+func (r *serviceRouting) foreignSliceWarnings(s *routedService) []string {
+	all := r.slicesByService[s.objectName]
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
+		return r.isOwn(all[name]) || isManagedByKubernetes(all[name])
 	})
-	if len(names) < len(managers) {
-		warnings = append(warnings,
-			"Service "+s.name+" still has an Endpoints object"+consequence+s.namespace+" endpoints "+s.name)
+	if len(names) == 0 {
+		return nil
 	}
-	if len(names) > 0 {
-		warnings = append(warnings, "Service "+s.name+" has EndpointSlices that this installation does not manage"+
-			consequence+s.namespace+" endpointslice "+strings.Join(names, " "))
-	}
-	return warnings
+	return []string{"Service " + s.name + " has EndpointSlices that this installation does not manage, so some " +
+		"connections bypass the edge or fail; run: kubectl delete -n " + s.namespace + " endpointslice " +
+		strings.Join(names, " ")}
 }
 
 // missingTargetWarning explains a name that a Service uses although no function has it, or returns "".

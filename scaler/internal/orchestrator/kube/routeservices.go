@@ -10,7 +10,6 @@ import (
 
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -61,6 +60,8 @@ type sliceFailure struct {
 	service objectName
 	reason  string
 	retryAt time.Time
+	// deniedResource is set if the scaler lacks the permission for that resource.
+	deniedResource string
 }
 
 // RouteServices implements orchestrator.ServiceRouter. It writes the EndpointSlices of the Services that name a
@@ -77,7 +78,7 @@ func (d *Driver) RouteServices(
 	for notify.Sleep(ctx, minRoutingInterval) {
 		plan, isIdle := d.planRouting(&allocator, readEdgePorts())
 		failures = d.writeSlices(ctx, plan.writes, failures)
-		d.publishSliceErrors(plan.shortages, failures)
+		d.publishStatuses(plan, failures)
 		var poll <-chan time.Time
 		if !isIdle {
 			poll = time.After(routingPollInterval)
@@ -101,7 +102,12 @@ func (d *Driver) planRouting(
 		return plan, false
 	}
 	routing, isLeading := &d.cluster.routing, d.lastProblemCheck != nil
-	return routing.planSlices(time.Now(), allocator, reports, isLeading), len(routing.services)+len(routing.ownSlices) == 0
+	routing.handover = nil
+	if isLeading {
+		routing.handover = d.handover.Load()
+	}
+	plan = d.cluster.planSlices(time.Now(), allocator, reports, isLeading)
+	return plan, len(routing.services)+len(routing.ownSlices) == 0
 }
 
 // writeSlices performs the writes that are not waiting for a retry, and returns the failures by slice.
@@ -137,6 +143,7 @@ func (d *Driver) writeSlices(
 		}
 		failures[name] = failure
 	}
+	d.clearResolvedDenials(previous, failures)
 	return failures
 }
 
@@ -144,12 +151,12 @@ func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
 	api := d.sliceClient.discovery
 	var request *rest.Request
 	switch {
+	case w.leftovers != nil:
+		return d.deleteLeftovers(ctx, w.service, w.leftovers)
 	case w.current == nil:
 		request = api.Post().Body(w.desired)
 	case w.desired == nil:
-		request = api.Delete().Name(w.name.name).Body(&metav1.DeleteOptions{
-			Preconditions: &metav1.Preconditions{UID: &w.current.UID, ResourceVersion: &w.current.ResourceVersion},
-		})
+		return deleteIfUnchanged(ctx, api, resourceSlices, &w.current.ObjectMeta)
 	default:
 		updated := w.current.DeepCopy()
 		maps.Copy(updated.Labels, w.desired.Labels)
@@ -157,54 +164,51 @@ func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
 		updated.Ports, updated.Endpoints = w.desired.Ports, w.desired.Endpoints
 		request = api.Put().Name(w.name.name).Body(updated)
 	}
-	err := request.Namespace(w.name.namespace).Resource(resourceSlices).Do(ctx).Error()
-	if err == nil {
-		d.clearMissingPermission(resourceSlices, w.name.namespace)
-	}
-	return err
+	return request.Namespace(w.name.namespace).Resource(resourceSlices).Do(ctx).Error()
 }
 
 // describeFailure returns the reason and remedy for users, and when to try again.
 func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
-	failure := sliceFailure{service: w.service, reason: "writing its EndpointSlice failed: " + err.Error()}
+	failure := sliceFailure{service: w.service, reason: "updating its endpoints failed: " + err.Error()}
 	if isForbidden(err) || apierrors.IsInvalid(err) {
 		failure.retryAt = time.Now().Add(refusedWriteDelay)
 	}
-	if isDeniedByRBAC(err) {
-		d.logMissingPermission(resourceSlices, discoveryv1.GroupName, w.name.namespace, "create, update, delete",
+	switch namespace := w.name.namespace; {
+	case isDeniedByRBAC(err, resourceSlices):
+		failure.deniedResource = resourceSlices
+		d.logMissingPermission(resourceSlices, discoveryv1.GroupName, namespace, "create, update, delete",
 			"Services in this namespace are not routed through the edges")
 		failure.reason = fmt.Sprintf("the scaler has no permission to write EndpointSlices in namespace %[1]s; "+
-			"add %[1]s to the chart's routedServices.namespaces, or with kustomize run: kubectl create rolebinding "+
+			"with Helm, add %[1]s to routedServices.namespaces or bind the ClusterRole slimfaas-services.%[2]s there; "+
+			"with kustomize, run: kubectl create rolebinding "+
 			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler",
-			w.name.namespace, d.ownNamespace)
+			namespace, d.ownNamespace)
+	case isDeniedByRBAC(err, resourceEndpoints):
+		failure.deniedResource = resourceEndpoints
+		d.logMissingPermission(resourceEndpoints, "", namespace, "get, delete",
+			"functions stay awake after their Service has lost its selector")
+		failure.reason = "the scaler has no permission to delete its old Endpoints, so its function stays awake; " +
+			"apply the role slimfaas-services of this release"
 	}
 	return failure
 }
 
 // isDeniedByRBAC tells a missing permission from other causes of 403, such as a quota or an admission policy.
-func isDeniedByRBAC(err error) bool {
+func isDeniedByRBAC(err error, resource string) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), " cannot ") &&
-		strings.Contains(err.Error(), `resource "`+resourceSlices+`"`)
+		strings.Contains(err.Error(), `resource "`+resource+`"`)
 }
 
-// publishSliceErrors stores why Services cannot be routed, and republishes the functions for which that changed.
-func (d *Driver) publishSliceErrors(shortages map[objectName]string, failures map[objectName]sliceFailure) {
-	reasons := map[objectName]string{}
-	maps.Copy(reasons, shortages)
-	for _, failure := range failures {
-		reasons[failure.service] = max(reasons[failure.service], failure.reason) // the same one in every pass
+// clearResolvedDenials forgets the missing permissions that have been granted or are no longer needed, as in a
+// namespace that was deleted.
+func (d *Driver) clearResolvedDenials(previous, current map[objectName]sliceFailure) {
+	isDenied := map[string]bool{}
+	for name, failure := range current {
+		isDenied[permissionKey(failure.deniedResource, name.namespace)] = true
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil {
-		return
-	}
-	routing := &d.cluster.routing
-	previous := routing.sliceErrors
-	routing.sliceErrors = reasons
-	for service := range routing.services {
-		if previous[service] != reasons[service] {
-			d.activeWatch.publishWorkloads(routing.targetsOf(service))
+	for name, failure := range previous {
+		if !isDenied[permissionKey(failure.deniedResource, name.namespace)] {
+			d.clearMissingPermission(failure.deniedResource, name.namespace)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func trimService(object any) (any, error) {
 	if s, ok := object.(*corev1.Service); ok {
 		s.Spec = corev1.ServiceSpec{
 			Type: s.Spec.Type, Selector: s.Spec.Selector, Ports: s.Spec.Ports, ClusterIP: s.Spec.ClusterIP,
-			IPFamilies: s.Spec.IPFamilies,
+			IPFamilies: s.Spec.IPFamilies, SessionAffinity: s.Spec.SessionAffinity,
 		}
 		s.Status = corev1.ServiceStatus{}
 	}
@@ -104,7 +104,7 @@ func trimPod(object any) (any, error) {
 	}
 	p.Spec = corev1.PodSpec{
 		HostNetwork: p.Spec.HostNetwork, Containers: containers, InitContainers: sidecars,
-		ReadinessGates: p.Spec.ReadinessGates,
+		ReadinessGates: p.Spec.ReadinessGates, NodeName: p.Spec.NodeName,
 	}
 	p.Status = corev1.PodStatus{
 		Phase: p.Status.Phase, PodIP: p.Status.PodIP, Reason: p.Status.Reason, Message: p.Status.Message,
@@ -137,10 +137,11 @@ func trimOwnPod(object any) (any, error) {
 	if !ok {
 		return object, nil
 	}
-	requests, nodeName := sumRequests(&p.Spec), p.Spec.NodeName
+	requests := sumRequests(&p.Spec)
 	labels := map[string]string{componentLabel: p.Labels[componentLabel]}
 	_, err := trimPod(p)
-	p.Spec.Resources, p.Spec.NodeName, p.Labels = requests, nodeName, labels
+	p.Spec.Resources = requests
+	p.Labels = labels
 	return p, err
 }
 

@@ -511,10 +511,16 @@ func (s *watchSession) publishWorkloads(changed []workloadRef) {
 		w, isFunction := s.cluster.buildWorkload(r)
 		if isFunction {
 			s.publishedWorkloads[r] = true
+			delete(s.cluster.leavingUntil, r)
 			s.sink.WorkloadChanged(w)
 		}
+		mayListPods := !isFunction || w.IsBypassed
+		if mayListPods && len(s.cluster.routing.byTarget[objectName{r.namespace, r.name}]) > 0 {
+			s.routingChanged.Send()
+		}
 		s.publishDeletedWorkload(r) // in this order, the sink never lacks a stopping replica
-		if !isFunction && s.publishedWorkloads[r] {
+		if !isFunction && s.publishedWorkloads[r] && !s.delaysDeletion(r) {
+			delete(s.cluster.leavingUntil, r)
 			delete(s.publishedWorkloads, r)
 			s.sink.WorkloadDeleted(r.key())
 		}

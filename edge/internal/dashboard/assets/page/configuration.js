@@ -8,8 +8,12 @@ const describeLimit = (total, perReplica) =>
   join(total && `${total} in total`, perReplica && `${perReplica} per replica`);
 
 // describePort returns an edge port as its callers know it, with the external callers that it admits.
-function describePort({ Port, Service, Protocol, AllowFrom, OpenOn }) {
-  const notes = join(AllowFrom && `exposed to ${AllowFrom.join(" ")}`, OpenOn.length === 0 && "not open");
+function describePort({ Port, Service, Protocol, AllowFrom, AllowNamespace, OpenOn }) {
+  const notes = join(
+    AllowNamespace && "admits its namespace",
+    AllowFrom && `exposed to ${AllowFrom.join(" ")}`,
+    OpenOn.length === 0 && "not open",
+  );
   return `${Service ?? Port}/${Protocol}${notes && ` (${notes})`}`;
 }
 

@@ -1,0 +1,172 @@
+package kube
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/hold"
+)
+
+func TestDecideContents(t *testing.T) {
+	t.Parallel()
+	var unknown *hold.Handover
+	running := &hold.Handover{}
+	uninstall := &hold.Handover{Since: 1}
+	override := &hold.Handover{Since: 1, OpensRestricted: true}
+	for _, c := range []struct {
+		workload, slices string
+		handover         *hold.Handover
+		want             sliceContents
+	}{
+		// Moving in.
+		{"function", "", running, sliceContents{edges: true}},
+		{"function", "edges", running, sliceContents{edges: true, deleteLeftovers: true}},
+		{"restricted function", "edges", unknown, sliceContents{edges: true, deleteLeftovers: true}},
+		{"function", "all pods", running, sliceContents{edges: true, pods: true}},
+		{"function", "edges, all pods", running, sliceContents{edges: true, deleteLeftovers: true}},
+		{"invalid function", "edges", running, sliceContents{edges: true}},
+		{"invalid function", "all pods", running, sliceContents{edges: true}},
+		// Leaving.
+		{"workload", "edges", running, sliceContents{edges: true, pods: true}},
+		{"workload", "edges, all pods", running, sliceContents{pods: true}},
+		{"restricted workload", "edges", running, sliceContents{}},
+		{"restricted workload", "all pods", unknown, sliceContents{}},
+		{"", "all pods", running, sliceContents{}},
+		// Uninstalling.
+		{"function", "edges", uninstall, sliceContents{edges: true, pods: true}},
+		{"function", "edges, all pods", uninstall, sliceContents{pods: true, handOver: true}},
+		{"workload", "all pods", uninstall, sliceContents{pods: true, handOver: true}},
+		{"restricted function", "edges", uninstall, sliceContents{handOver: true}},
+		{"invalid function", "edges", uninstall, sliceContents{handOver: true}},
+		{"restricted function", "edges", override, sliceContents{edges: true, pods: true}},
+		{"invalid function", "all pods", override, sliceContents{pods: true, handOver: true}},
+		{"", "", override, sliceContents{handOver: true}},
+		// After the handover.
+		{"function", "all pods, partly handed over", uninstall, sliceContents{pods: true, handOver: true}},
+		{"function", "all pods, partly handed over", unknown, sliceContents{leaveAlone: true}},
+		{"function", "old pods, fully handed over", uninstall, sliceContents{leaveAlone: true}},
+		{"function", "old pods, fully handed over", running, sliceContents{edges: true, pods: true}},
+	} {
+		has := func(text string) bool { return strings.Contains(c.workload+c.slices, text) }
+		got := decideContents(serviceState{
+			hasWorkload: c.workload != "", isFunction: has("function"), isInvalid: has("invalid"),
+			isRestricted: has("restricted") || has("invalid"),
+			listsEdges:   has("edges"), listsPods: has("pods"), listsAllPods: has("all pods"),
+			isPartlyHandedOver: has("handed over"), isHandedOver: has("fully"), handover: c.handover,
+		})
+		if got != c.want {
+			t.Errorf("%q with %q and the handover %+v: %+v, want %+v", c.workload, c.slices, c.handover, got, c.want)
+		}
+	}
+}
+
+// newServedFixture returns a fixture with the Service shop, an edge that listens for it, and a ready pod.
+func newServedFixture() *routingFixture {
+	f := newRoutingFixture(21000)
+	f.routing.handover = &hold.Handover{}
+	f.addService("ns", "shop", corev1.ServiceSpec{})
+	f.reconcile(true)
+	f.addEdge("edge", nil)
+	f.report("edge", 21000)
+	f.addPod("pod")
+	return f
+}
+
+func (f *routingFixture) addPod(name string, changes ...func(*corev1.Pod)) {
+	pod := testPod(changes...)
+	pod.Name = name
+	pod.Status.PodIPs = []corev1.PodIP{{IP: pod.Status.PodIP}}
+	f.putPod(trimmed(trimPod, pod))
+}
+
+// expectSteps checks what the Service lists after each pass of the leader, and that no scaler has more to write.
+func (f *routingFixture) expectSteps(t *testing.T, steps ...string) serviceStatus {
+	t.Helper()
+	for _, want := range steps {
+		f.reconcile(true)
+		var listed []string
+		for _, slice := range f.routing.ownSlices {
+			for _, endpoint := range slice.Endpoints {
+				listed = append(listed, fmt.Sprint(endpoint.TargetRef.Name, ":", edgePortOf(slice)))
+			}
+		}
+		slices.Sort(listed)
+		if got := strings.Join(listed, " "); got != want {
+			t.Fatalf("the Service lists %q, want %q", got, want)
+		}
+	}
+	plan := f.reconcile(true)
+	handover := f.routing.handover
+	f.routing.handover = nil
+	if writes := append(f.reconcile(false).writes, plan.writes...); len(writes) > 0 {
+		t.Fatalf("further writes: %+v", writes)
+	}
+	f.routing.handover = handover
+	return plan.statuses[objectName{"ns", "shop"}]
+}
+
+func TestLeftoversKeepFunctionAwakeUntilAnEdgeIsListed(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	for _, manager := range []string{kubernetesManager, mirroringManager, "mesh"} {
+		f.routing.putSlice(&discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
+			Namespace: "ns", Name: manager,
+			Labels: map[string]string{discoveryv1.LabelServiceName: "shop", discoveryv1.LabelManagedBy: manager},
+		}})
+	}
+	f.reconcile(true) // lists the edge
+	f.reconcile(false)
+	if w := f.workload(); !w.IsBypassed || w.NoScaleDownReason == "" {
+		t.Error("the function may sleep")
+	}
+	f.reconcile(true)
+	remaining := f.routing.slicesByService[objectName{"ns", "shop"}]
+	if len(remaining) != 2 || remaining["mesh"] == nil || f.workload().IsBypassed {
+		t.Errorf("slices %v, workload %+v", remaining, f.workload())
+	}
+}
+
+func TestServiceFollowsPodsOfFormerFunction(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	f.addPod("unready", func(p *corev1.Pod) { p.Status.Conditions = nil })
+	f.expectSteps(t, "edge:21000")
+	f.putObject(testDeployment("web", 1, 1, map[string]string{function.AnnotationFunction: "false"}))
+	f.expectSteps(t, "edge:21000 pod:80", "pod:80")
+	f.report("edge")
+	f.addPod("next")
+	f.addPod("pod", deletedAt(f.now))
+	f.expectSteps(t, "next:80")
+	f.putObject(testDeployment("web", 2, 1, map[string]string{
+		function.AnnotationFunction: "false", "SlimFas/RequireKey": "true",
+	}))
+	if status := f.expectSteps(t, ""); !status.isClosed || !strings.Contains(status.remedy, "Restore its selector") {
+		t.Errorf("status %+v", status)
+	}
+}
+
+func TestHandedOverSlicesAreLeftAloneUntilUndone(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	f.routing.handover = &hold.Handover{Since: 1}
+	if status := f.expectSteps(t, "edge:21000 pod:80", "pod:80"); !status.isHandedOver {
+		t.Errorf("status %+v", status)
+	}
+	if len(f.workload().ServicePorts) != 1 {
+		t.Error("the edges close the port while connections may still arrive")
+	}
+	f.addPod("next")
+	f.expectSteps(t, "pod:80")
+	f.addService("ns", "shop", corev1.ServiceSpec{Selector: map[string]string{"app": "web"}})
+	f.expectSteps(t, "pod:80")
+	f.addService("ns", "shop", corev1.ServiceSpec{})
+	f.routing.handover = &hold.Handover{}
+	f.expectSteps(t, "edge:21000 next:80 pod:80", "edge:21000")
+}
