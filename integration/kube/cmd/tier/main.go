@@ -3,6 +3,8 @@
 //
 //	UPSTREAM=URL     relay the response of that URL
 //	REDIS=HOST:PORT  increment a counter in Redis and respond with its value
+//
+// With the argument "once", it does that immediately and exits.
 package main
 
 import (
@@ -23,6 +25,12 @@ func main() {
 	call := callUpstream
 	if os.Getenv("REDIS") != "" {
 		call = incrementCounter
+	}
+	if len(os.Args) > 1 && os.Args[1] == "once" {
+		if _, err := call(); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	http.HandleFunc("/health", func(http.ResponseWriter, *http.Request) {})
 	http.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) {
