@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -92,6 +93,7 @@ type App struct {
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
 	streams       *streams.Service
+	backlog       *backlog.Sampler
 	apiServer     *serve.Server
 	adminServer   *serve.Server
 
@@ -181,6 +183,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		},
 		CanStoreExcerpt: func() bool { return a.node.CommonEncoding() >= raftcmd.Version8 && a.node.AvailableBytes() > 0 },
 	})
+	a.backlog = backlog.NewSampler(a.node.View, a.nameResolver.PublicName)
+	a.node.OnChange(a.backlog.OnApplied)
 	hostService := hosts.New(adapter, a.functionTable, a.log)
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
@@ -200,7 +204,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
-		ProcessStatus: a.processStatus, Streams: a.streams, Hosts: hostService,
+		ProcessStatus: a.processStatus, Streams: a.streams, Hosts: hostService, Backlog: &a.backlog.History,
 	})
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
@@ -333,6 +337,9 @@ func (a *App) Run(ctx context.Context) error {
 		return err
 	})
 	backgroundTasks.start(func(ctx context.Context) error { return a.notifyTableSynced(ctx) })
+	if a.config.StatsBytes > 0 {
+		backgroundTasks.start(a.backlog.Run)
+	}
 	if a.tlsFiles != nil {
 		backgroundTasks.start(a.tlsFiles.Run)
 	}

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"encoding/binary"
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -10,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A function signals that it is busy by responding with one of busyStatuses. The call is then postponed
+// A function signals that it is busy by responding with 429, 503 or the like. The call is then postponed
 // without using up an attempt, and the replica is throttled to the number of calls that it was handling at
 // the time. Throttling keeps waiting cheap, because most waiting calls are not sent at all until there is
 // capacity.
@@ -23,22 +22,15 @@ const (
 	minCallBackoff, maxCallBackoff = 100 * time.Millisecond, time.Minute
 )
 
-// busyStatuses are the HTTP statuses which indicate that a function is overloaded or not ready, rather than
-// that the request is at fault.
-var busyStatuses = []uint32{408, 423, 425, 429, 503}
-
 // isBusyResponse reports whether the result indicates that the function is busy. Only a direct HTTP response
-// (TRY_OUTCOME_ANSWERED) can do so, not a result that the function reports later by callback. Without
-// Retry-After, a status for which the function has its own retry settings does not count as busy.
+// (TRY_OUTCOME_ANSWERED) can do so, not a result that the function reports later by callback.
 func (p retryPolicy) isBusyResponse(result attemptResult) bool {
-	if result.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || result.fromCallback ||
-		!slices.Contains(busyStatuses, result.status) {
-		return false
-	}
-	config, status := p.asyncConfig(), int(result.status)
-	return !slices.Contains(config.HttpStatusSuccess, status) &&
-		(result.retryAfter > 0 || p.spec == nil || !config.HasCustomRetries(status))
+	return result.outcome == wire.TryOutcome_TRY_OUTCOME_ANSWERED && !result.fromCallback &&
+		p.spec.IsBusy(int(result.status), result.retryAfter > 0)
 }
+
+// isBusyStatus reports whether status means busy for a function without retry settings.
+func isBusyStatus(status uint32) bool { return retryPolicy{}.spec.IsBusy(int(status), false) }
 
 // asyncConfig returns the function's settings for async calls, or the zero value if they are unknown.
 func (p retryPolicy) asyncConfig() (c function.RetryConfiguration) {

@@ -1,8 +1,6 @@
 package dispatch
 
 import (
-	"slices"
-
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
@@ -41,7 +39,7 @@ func (q *functionQueue) updateHistory(c *fsm.Call, isInitialLoad bool) {
 		if q.wasLost(c.Seq) || indicatesCrash(c.LastError) {
 			q.attemptsOfLostCalls[c.Seq] = c.Attempts
 		}
-		if isInitialLoad && slices.Contains(busyStatuses, c.LastStatus) {
+		if isInitialLoad && isBusyStatus(c.LastStatus) {
 			q.addRefusal(c.Seq)
 		}
 	default:

@@ -89,7 +89,23 @@ func (r request) getHistory(ctx context.Context) (any, error) {
 	}
 	durations.MergeInto(func(unixMs int64) *statsfsm.Durations { return &stepAt(unixMs).durations })
 	fillHistory(&history, steps)
+	r.fillBacklog(&history, query)
 	return history, nil
+}
+
+// fillBacklog adds the backlog to h, whose other time series are set.
+func (r request) fillBacklog(h *stats.History, query statsQuery) {
+	if r.Backlog() == nil {
+		return
+	}
+	peaks, sinceMs := r.Backlog().Peaks(query.function, query.timeRange, h.Now)
+	h.Backlog = make([]uint64, len(h.Calls))
+	h.BacklogSince = max(sinceMs, h.Since)
+	for i, peak := range peaks {
+		atMs := query.timeRange.StartMs(h.Now) + int64(i)*query.timeRange.StepMs()
+		step := &h.Backlog[(atMs-h.From)/h.Step]
+		*step = max(*step, peak)
+	}
 }
 
 // parseStep converts the step parameter, in seconds, to milliseconds. The default is the stored step.

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/shared/callview"
@@ -41,6 +42,8 @@ type Queue interface {
 	PublicName(storedName string) string
 	// StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are.
 	StatsUnavailableReason() string
+	// Backlog returns the history of the backlogs, or nil if none is kept.
+	Backlog() *backlog.History
 	// DataSummary summarizes the stored values and files.
 	DataSummary(*fsm.Machine) data.Summary
 	// DeleteWorkerNames deletes function names that workers registered and that have no connected worker any

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -15,6 +16,7 @@ import (
 type emptyQueue struct{ Queue }
 
 func (emptyQueue) StatsUnavailableReason() string { return "" }
+func (emptyQueue) Backlog() *backlog.History      { return nil }
 
 func (emptyQueue) ReadState(_ context.Context, read func(*fsm.Machine)) error {
 	read(fsm.New(statsfsm.Kind))

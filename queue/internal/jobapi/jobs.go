@@ -367,6 +367,7 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 			if j := state.Jobs()[jobConfig.GetName()]; j != nil {
 				status.Queued, status.Begun = uint64(len(j.Queued)), runSummaries(j.Active)
 				status.Accepted, status.Succeeded, status.Failed, status.Cancelled = j.Accepted, j.Succeeded, j.Failed, j.Cancelled
+				status.LastRun, status.ConsecutiveFailures = summarizeResults(j.Finished)
 			}
 			resp.Jobs = append(resp.Jobs, status)
 		}

@@ -18,6 +18,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -160,6 +161,8 @@ type Config struct {
 	Data dataapi.Limits
 	// Streams publishes to streams and administers them.
 	Streams *streams.Service
+	// Backlog is served as part of the statistics. It may be nil.
+	Backlog *backlog.History
 	// Hosts stores the host names of functions.
 	Hosts *hosts.Service
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see

@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -40,6 +41,9 @@ func (l leaderAPI) StatsUnavailableReason() string {
 	}
 	return ""
 }
+
+// Backlog implements httpapi.Queue.
+func (l leaderAPI) Backlog() *backlog.History { return l.config.Backlog }
 
 // HandIn is the RPC with which an edge or a scaler submits a report for the usage statistics. In the
 // response, BeginAnew tells the sender that the queue has lost its earlier reports, so it must start again

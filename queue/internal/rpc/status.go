@@ -94,6 +94,7 @@ func (s *Server) Demand(
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.jobs.LateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
+	report.UnreadStreams = s.streamAPI.UnreadStreams(time.Now())
 	report.StreamProblems = s.streamProblems(time.Now().UnixMilli())
 	var functions []fsm.FunctionCounters
 	s.config.Node.View(func(m *fsm.Machine) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -61,10 +62,10 @@ func (r *request) listMessages(ctx context.Context) (any, error) {
 	err := r.viewStream(func(s *stream.Stream, current stream.Info) error {
 		info = current
 		limit, err := r.parseLimit()
-		number := info.First - 1
-		if after := r.query["after"]; err == nil && after != "" {
-			number, err = parsePosition(after, info, info.First-1, "Invalid pagination.")
+		if err != nil {
+			return err
 		}
+		number, err := r.parseStart(s, info)
 		if err != nil {
 			return err
 		}
@@ -82,6 +83,7 @@ func (r *request) listMessages(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.recordRead()
 	for _, m := range found {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -91,6 +93,27 @@ func (r *request) listMessages(ctx context.Context) (any, error) {
 	}
 	page.Snapshot = r.snapshot
 	return page, nil
+}
+
+// parseStart returns the number of the message after which a page starts.
+func (r *request) parseStart(s *stream.Stream, info stream.Info) (uint64, error) {
+	if after := r.query["after"]; after != "" {
+		return parsePosition(after, info, info.First-1, "Invalid pagination.")
+	}
+	if r.query["tail"] == "" {
+		return info.First - 1, nil
+	}
+	count, err := strconv.Atoi(r.query["tail"])
+	if err != nil || count < 1 || count > api.MaxPageSize {
+		return 0, invalidPagination("The parameter tail must be a whole number from 1 to 500.")
+	}
+	number := info.Last
+	for ; count > 0 && number >= info.First && info.Last-number < maxScannedMessages; number-- {
+		if m, ok := s.Message(number); ok && r.seesMessage(m) {
+			count--
+		}
+	}
+	return number, nil
 }
 
 // findMessage returns the requested message and its stream.
@@ -133,6 +156,9 @@ func (r *request) describeMessage(info stream.Info, m stream.Message, stored *wi
 		ID: messageID(info, m.Number), AppendedAt: time.UnixMilli(m.AppendedUnixMs).UTC(), PayloadSize: m.BodySize,
 		Snapshot: r.snapshot,
 	}
+	if r.isPeek() {
+		described.Preview = new(r.preview(m, stored))
+	}
 	for _, h := range stored.GetHeaders() {
 		if h.GetName() == "Content-Type" && len(h.GetValues()) > 0 {
 			described.ContentType = new(h.GetValues()[0])
@@ -164,6 +190,7 @@ func (r *request) readBody(context.Context) (any, error) {
 	if err != nil {
 		return nil, r.explainReadError(err)
 	}
+	r.recordRead()
 	header := r.w.Header()
 	header.Set("Content-Type", "application/octet-stream")
 	header.Set("Content-Disposition", `attachment; filename="`+messageID(info, m.Number)+`.bin"`)

@@ -38,6 +38,8 @@ type API struct {
 	Streams *streams.Service
 	Table   *table.Table
 	Names   *naming.Resolver
+
+	reads readTimes
 }
 
 // request is the state of one request. The handlers are its methods.

@@ -33,24 +33,22 @@ func (r *request) listStreams(context.Context) (any, error) {
 			page.Items = append(page.Items, r.describeStream(s, info))
 		}
 	})
-	for i := range page.Items {
-		r.addRefusals(&page.Items[i])
-	}
+	r.addDetails(page.Items)
 	page.Snapshot = r.snapshot
 	return page, nil
 }
 
 func (r *request) getStream(context.Context) (any, error) {
-	var described api.Stream
+	described := make([]api.Stream, 1)
 	err := r.viewStream(func(s *stream.Stream, info stream.Info) error {
-		described = r.describeStream(s, info)
+		described[0] = r.describeStream(s, info)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	r.addRefusals(&described)
-	return described, nil
+	r.addDetails(described)
+	return described[0], nil
 }
 
 func (r *request) deleteStream(ctx context.Context) (any, error) {
@@ -92,11 +90,28 @@ func (r *request) describeStream(s *stream.Stream, info stream.Info) api.Stream 
 	return described
 }
 
-// addRefusals lists the refused functions that the caller may see, if the request asks for details.
-func (r *request) addRefusals(described *api.Stream) {
+// addDetails adds the problems of each stream, if the request asks for details.
+func (r *request) addDetails(list []api.Stream) {
 	if !r.wantsDetails() {
 		return
 	}
+	var unread, consumed []string
+	// Any other caller would learn of subscribers that are hidden from it.
+	if caller := r.GetCaller(); caller.GetOperator() || caller.GetInternal() {
+		unread, consumed = r.classifyStreams(caller, time.Now())
+	}
+	for i := range list {
+		described := &list[i]
+		r.addRefusals(described)
+		_, described.Unread = slices.BinarySearch(unread, described.Name)
+		if described.Unread {
+			described.SimilarName = typed.ClosestMatch(described.Name, consumed)
+		}
+	}
+}
+
+// addRefusals lists the refused functions that the caller may see.
+func (r *request) addRefusals(described *api.Stream) {
 	for _, refusal := range r.Streams.Refusals(described.Name) {
 		if r.seesFunction(refusal.Function) {
 			described.Refused = append(described.Refused, api.Refusal{Function: refusal.Function, Reason: refusal.Reason})
