@@ -51,6 +51,7 @@ const (
 	SeeFailures     // why a call has failed or is waiting
 	SeeInternalPort // the port of the internal listener, even if it is not published
 	SeeRunOutput    // what a job run has printed
+	SeeRunResults   // in the list of jobs, how their last runs have ended
 )
 
 // IsOpenToReplicas reports whether being a replica or a job run can help a caller to perform a route's action.

@@ -189,6 +189,8 @@ func maySee(p *Principal, action Action, f Function) bool {
 		return p.isInternal
 	case SeeInternalPort:
 		return p.isOperator && p.Addr.IsLoopback()
+	case SeeRunResults: // the list needs no key, but the runs of every job in it do
+		return p.operates() || p.isInternal || !p.lacksKey()
 	case SeeRunOutput:
 		return p.isOperator
 	default:

@@ -10,7 +10,7 @@ import (
 func (a *App) newDoctor() *doctor.Doctor {
 	return &doctor.Doctor{
 		OwnStatus: a.processStatus, Issues: a.healthChecker.Issues, Functions: a.functions, Queue: a.queueClient,
-		Bus: a.bus, LeadingScaler: func() string { return a.tableDigest().GetLeader() },
+		Bus: a.bus, LeadingScaler: func() string { return a.tableDigest().GetLeader() }, Notes: a.healthChecker.Notes,
 	}
 }
 

@@ -95,17 +95,32 @@ func (d *Deliverer) runAttempt(
 	startedAt := time.Now()
 	result := d.sendRequest(ctx, a, lease, &request, extraHeaders, responseMemory)
 	duration := time.Since(startedAt)
-	lease.Function.Calls.Record(counters.Async, counters.StatusClassOf(int(result.GetStatus())), duration)
-	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
-		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), duration)
-	}
+	isPostponed := countAttempt(ctx, lease.Function, result, duration)
 	d.opts.RecentAttempts.Add(&wire.Attempt{
 		Function: grant.GetFunction(), Call: slices.Clone(a.id[:]), Replica: grant.GetReplica(), Number: attemptIndex + 1,
-		BeganUnixMs: startedAt.UnixMilli(),
-		TookMs:      uint64(duration.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
+		BeganUnixMs: startedAt.UnixMilli(), Postponed: isPostponed,
+		TookMs: uint64(duration.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
 	})
 	span.End(result.GetStatus(), result.GetError())
 	return result
+}
+
+// countAttempt adds a finished attempt to the function's counters.
+func countAttempt(
+	ctx context.Context, f *replica.Function, result *wire.TryResult, duration time.Duration,
+) (isPostponed bool) {
+	status := int(result.GetStatus())
+	if f.Spec().IsBusy(status, result.GetRetryAfterMs() > 0) {
+		f.Calls.RecordMetric(counters.Async, counters.StatusClassOf(status), duration)
+		f.Calls.RecordSummary(counters.ClientError, duration) // a 503 counts like a 429
+		f.Outcomes.RecordPostponed()
+		return true
+	}
+	f.Calls.Record(counters.Async, counters.StatusClassOf(status), duration)
+	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
+		f.Outcomes.RecordAttempt(status, duration)
+	}
+	return false
 }
 
 // sendRequest sends the request to the leased replica and converts the outcome to a result.

@@ -369,6 +369,7 @@ func newProxyCall(
 		OnResponse:           sessionAffinity.responseHook(r, info),
 		IsInternalCaller:     info.Caller.May(access.SeeFailures),
 		ResponseTruncated:    &info.ResponseAborted,
+		Stream:               &info.ResponseStream,
 	}
 }
 

@@ -29,6 +29,7 @@ type HealthChecker struct {
 
 	mu        sync.Mutex // guards the fields below
 	issues    []health.Issue
+	notes     []health.Issue
 	summaries map[string]FunctionSummary
 	checkedAt time.Time
 	checkDone chan struct{} // closed when the running check ends; nil if none is running
@@ -52,6 +53,7 @@ func (c *HealthChecker) Run(ctx context.Context) {
 		issues, summaries := snapshot.allIssues, c.collector.summarize(snapshot.Functions, time.Now())
 		c.mu.Lock()
 		c.summaries = summaries
+		c.notes = snapshot.Notes
 		close(c.checkDone)
 		c.issues, c.checkedAt, c.checkDone = issues, time.Now(), nil
 		c.mu.Unlock()
@@ -74,6 +76,13 @@ func (c *HealthChecker) Issues(ctx context.Context) (issues []health.Issue, ok b
 		return nil, false
 	}
 	return c.issues, true
+}
+
+// Notes returns the notes from the latest check. The caller must not modify them.
+func (c *HealthChecker) Notes() []health.Issue {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.notes
 }
 
 // startCheck starts a check unless one is running, and returns a channel that is closed when it ends. It

@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -125,6 +126,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 			functionHealthInput(f, &totalLoad, asyncCalls, queueStats != nil))
 	}
 	snapshot.addHealthIssues(healthInput, now)
+	snapshot.Notes = health.DescribeUnreadStreams(queueStats.GetUnreadStreams())
 	return snapshot
 }
 
@@ -205,6 +207,9 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
 	row.TCPOnly = f.IsTCPOnly()
+	if row.TCPOnly {
+		row.Ports = portview.Join(portview.FromGrants(record.GetPorts()))
+	}
 	if warnings := record.GetWarnings(); len(warnings) > 0 {
 		row.Warning = warnings[0]
 	}

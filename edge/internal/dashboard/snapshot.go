@@ -39,6 +39,8 @@ type FunctionRow struct {
 	Warning string `json:"Warning,omitempty"`
 	// TCPOnly is true if the function has only TCP ports, and therefore no URL.
 	TCPOnly bool `json:"TCPOnly,omitempty"`
+	// Ports lists the ports of such a function.
+	Ports string `json:"Ports,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`
@@ -93,6 +95,8 @@ type Snapshot struct {
 	// Hosts maps each function that has a host name to that name. It is not part of the rows, which are sent
 	// again with every change of load.
 	Hosts map[string]string `json:"Hosts,omitempty"`
+	// Notes are hints that do not count as problems.
+	Notes []health.Issue `json:"Notes,omitempty"`
 
 	allIssues []health.Issue // every issue; Issues merges those of one kind
 }
@@ -105,6 +109,7 @@ type snapshotDelta struct {
 	RemovedFunctions []string      `json:"Gone,omitempty"`
 	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
 	Issues []health.Issue `json:"Troubles,omitzero"`
+	Notes  []health.Issue `json:"Notes,omitzero"` // likewise
 	// Hosts has the host names that have changed. An empty one has been removed.
 	Hosts map[string]string `json:"Hosts,omitempty"`
 }
@@ -117,6 +122,9 @@ func (s Snapshot) diff(earlier Snapshot) (delta snapshotDelta, changed bool) {
 	}
 	if !slices.Equal(s.Issues, earlier.Issues) {
 		delta.Issues = append([]health.Issue{}, s.Issues...)
+	}
+	if !slices.Equal(s.Notes, earlier.Notes) {
+		delta.Notes = append([]health.Issue{}, s.Notes...)
 	}
 	delta.Hosts = diffHosts(s.Hosts, earlier.Hosts)
 	earlierRows := earlier.Functions
@@ -137,7 +145,7 @@ func (s Snapshot) diff(earlier Snapshot) (delta snapshotDelta, changed bool) {
 		delta.RemovedFunctions = append(delta.RemovedFunctions, row.Name)
 	}
 	return delta, delta.System != nil || delta.Issues != nil || len(delta.ChangedFunctions) > 0 ||
-		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0
+		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0 || delta.Notes != nil
 }
 
 func diffHosts(current, earlier map[string]string) map[string]string {

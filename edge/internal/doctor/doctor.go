@@ -36,6 +36,8 @@ type Doctor struct {
 	OwnStatus func() *wire.ProcessStatus
 	// Issues returns the health issues that the dashboard shows.
 	Issues func(context.Context) (issues []health.Issue, ok bool)
+	// Notes returns the notes that the latest call of Issues has found.
+	Notes func() []health.Issue
 	// LeadingScaler returns the name of the leading scaler, or "" if none is known.
 	LeadingScaler func() string
 	Functions     *replica.Set
@@ -54,6 +56,7 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		defer cancel()
 		issues, ok := d.Issues(ctx)
 		in.Issues, in.IssuesUnknown = issues, !ok
+		in.StreamNotes = d.Notes()
 	})
 	requests.Go(func() { nodes, in.QueueLeader = d.queryQueueNodes(ctx) })
 	edgeNames, scalerNames, err := d.listSessions(ctx)

@@ -57,6 +57,8 @@ type Installation struct {
 	// Issues is the result of Find. IssuesUnknown is true if there is none.
 	Issues        []Issue
 	IssuesUnknown bool
+	// StreamNotes is the result of DescribeUnreadStreams.
+	StreamNotes []Issue
 
 	Processes []Process
 	// SessionsUnknown is true if the queue could not list the edges and scalers, so Processes may lack some.
@@ -81,6 +83,7 @@ type Check struct {
 	// Unchecked has a sentence for each part of the check that could not be made.
 	Unchecked []string `json:"Unchecked,omitempty"`
 	Issues    []Issue  `json:"Troubles,omitempty"`
+	Notes     []Issue  `json:"Notes,omitempty"` // they do not fail the check
 }
 
 // checks lists the checks in the order of display. Each includes the issues of Find that have one of its kinds,
@@ -94,7 +97,7 @@ var checks = []struct {
 	{"queue", []Kind{FunctionTableNotSynced, NoQueueLeader, NodeDown}, checkQueue},
 	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
 	{"functions", []Kind{Crashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
-	{"async calls", []Kind{StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkStoredState("no dead letters")},
+	{"async calls", []Kind{StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkAsyncCalls},
 	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
 	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},
 	{"disk", []Kind{StoreFull}, checkDisks},
@@ -217,6 +220,12 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 	if in.hasIssue(FunctionTableNotSynced) || in.hasIssue(NoLeadingScaler) {
 		check.Unchecked = []string{"The edge has no current state of the replicas from a leading scaler."}
 	}
+	return check
+}
+
+func checkAsyncCalls(in *Installation, now time.Time) Check {
+	check := checkStoredState("no dead letters")(in, now)
+	check.Notes = in.StreamNotes
 	return check
 }
 

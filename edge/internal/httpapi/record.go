@@ -46,9 +46,19 @@ func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Dur
 	}
 	a.RequestCounters.Record(info.Family, r.Method, statusClass, duration)
 	if info.Function != nil && info.Family == route.Function {
-		info.Function.Calls.Record(counters.Sync, statusClass, duration)
+		info.countCall(statusClass, duration)
 		info.recordOutcome(duration, responseCompleted)
 	}
+}
+
+// countCall adds a sync call to its function's counters.
+func (info *RequestInfo) countCall(class counters.StatusClass, duration time.Duration) {
+	info.Function.Calls.RecordMetric(counters.Sync, class, duration)
+	latency, isLongLived := info.ResponseStream.Latency(info.ReceivedAt, duration)
+	if isLongLived && !info.ResponseAborted { // such a stream normally ends when its caller leaves
+		class = counters.StatusClassOf(cmp.Or(info.writer.Status, http.StatusSwitchingProtocols))
+	}
+	info.Function.Calls.RecordSummary(class, latency)
 }
 
 // isMonitoringRoute reports whether f is /health, /ready or /metrics. Such requests are not logged or

@@ -13,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 )
 
@@ -42,6 +43,8 @@ type RequestInfo struct {
 	// status. ResponseAborted is true if the function did not finish its response, which counts as a failure
 	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
+	// ResponseStream is set if the function's response has no known length.
+	ResponseStream counters.Stream
 	// CallerKeysVersion identifies the list of keys in which the caller's key was looked up.
 	CallerKeysVersion apikey.Version
 	// BodyLimit is the maximum size of the request body. A handler may lower it.

@@ -23,6 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
@@ -96,6 +97,8 @@ type Call struct {
 	IsFromRelay bool
 	// ResponseTruncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
 	ResponseTruncated *bool
+	// Stream, if not nil, is filled in if the response has no known length.
+	Stream *counters.Stream
 }
 
 // exchange holds the state of a Call in progress. All fields with "body" in their name refer to the request
@@ -269,7 +272,8 @@ func (x *exchange) onHeaderTimeout() {
 
 // processResponseHeader stops the timeouts, updates the lease, and rewrites the received header for the
 // caller. It is called for the final response, including 101.
-func (x *exchange) processResponseHeader(respHeader http.Header) error {
+func (x *exchange) processResponseHeader(resp *http.Response) error {
+	respHeader := resp.Header
 	if x.headerTimer != nil && !x.headerWaitEnded.CompareAndSwap(false, true) {
 		return errHeaderTimeout // the timer has just fired
 	}
@@ -279,6 +283,10 @@ func (x *exchange) processResponseHeader(respHeader http.Header) error {
 	x.bodyRateGuard.stop()
 	x.lease.MarkResponded()
 	x.lease.MarkStreaming()
+	isUpgrade := resp.StatusCode == http.StatusSwitchingProtocols
+	if x.Stream != nil && (isUpgrade || resp.ContentLength < 0) {
+		*x.Stream = counters.Stream{StartedAt: time.Now(), IsStanding: isUpgrade || hasEventStreamType(respHeader)}
+	}
 	for name := range respHeader {
 		if header.IsReserved(name) || name == "Alt-Svc" {
 			delete(respHeader, name)

@@ -41,7 +41,7 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 	x.replay.stopKeeping()
 	if err == nil {
 		defer func() { _ = resp.Body.Close() }()
-		err = x.processResponseHeader(resp.Header)
+		err = x.processResponseHeader(resp)
 	}
 	if err != nil {
 		err = x.failureCause(ctx, err)

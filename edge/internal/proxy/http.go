@@ -66,7 +66,7 @@ func (f *Forwarder) attemptRequest(
 	}
 	if err == nil {
 		x.awaitUploadAfterChallenge(resp)
-		err = x.processResponseHeader(resp.Header)
+		err = x.processResponseHeader(resp)
 	}
 	if err != nil {
 		f.writeError(w, x, x.failureCause(ctx, err))

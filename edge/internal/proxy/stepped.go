@@ -171,7 +171,7 @@ func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize in
 	s.remainingBytes, s.chunks, last.received = resp.ContentLength, upstream.ChunkDecoder{}, last.received[:0]
 	clear(last.edgeHeader)
 	maps.Copy(last.edgeHeader, x.respHeader)
-	_ = x.processResponseHeader(resp.Header) // cannot fail without a timer
+	_ = x.processResponseHeader(resp) // cannot fail without a timer
 	s.writer.RespondTo(x.inbound)
 	_, _ = writeHeaderAndBufferedBody(s.writer, resp) // writes no body
 	if resp.ContentLength < 0 {

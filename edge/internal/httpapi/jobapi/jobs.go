@@ -280,6 +280,9 @@ type listedRun struct {
 	PositionInQueue  int   `json:"PositionInQueue"`
 	InQueueTimestamp int64 `json:"InQueueTimestamp"`
 	StartTimestamp   int64 `json:"StartTimestamp"`
+	// These are not in SlimFaas for .NET.
+	EndTimestamp int64   `json:"EndTimestamp,omitempty"`
+	Reason       *string `json:"Reason,omitempty"`
 }
 
 // dotNetTicks converts Unix milliseconds to .NET ticks, which are 100 ns intervals since the year 1. Zero
@@ -317,6 +320,7 @@ func (j Routes) listRuns(w http.ResponseWriter, r *http.Request, info *httpapi.R
 			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run),
 			ID:               callid.ID(run.GetId()).String(),
 			InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
+			EndTimestamp: dotNetTicks(run.GetEndedUnixMs()), Reason: job.StatusOf(run).Reason,
 		}
 		if run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED {
 			item.PositionInQueue, item.StartTimestamp = queuedCount, -1
@@ -343,6 +347,10 @@ type jobStatus struct {
 	RunningJobs       []runningJob     `json:"RunningJobs"`
 	QueueLength       uint64           `json:"QueueLength"`
 	Problems          []string         `json:"Problems,omitempty"` // not in SlimFaas for .NET
+	// LastRun is the newest finished run, and ConsecutiveFailures counts the failed ones since the last success. Both
+	// are extensions, for callers that may list the runs.
+	LastRun             *job.Status `json:"LastRun,omitempty"`
+	ConsecutiveFailures uint32      `json:"ConsecutiveFailures,omitempty"`
 }
 
 // runningJob is a run that has started. ElementID is the run's ID, and the timestamps are .NET ticks.
@@ -386,6 +394,10 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			DependsOn: append([]string{}, configuration.DependsOn...),
 			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []runningJob{},
 			QueueLength: entry.GetQueued(), Problems: entry.GetJob().GetProblems(),
+		}
+		if entry.GetLastRun() != nil && info.Caller.May(access.SeeRunResults) {
+			item.LastRun = new(job.StatusOf(entry.GetLastRun()))
+			item.ConsecutiveFailures = entry.GetConsecutiveFailures()
 		}
 		for _, run := range entry.GetBegun() {
 			id := callid.ID(run.GetId())

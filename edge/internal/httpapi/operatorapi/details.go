@@ -57,6 +57,7 @@ type attemptJSON struct {
 	DurationMs uint64  `json:"DurationMs"`
 	Status     uint32  `json:"Status"` // 0 if there was no response
 	Error      string  `json:"Error,omitempty"`
+	Postponed  bool    `json:"Postponed,omitempty"` // the function responded that it is busy
 }
 
 // listAttempts returns the recent delivery attempts that the edges have recorded for the call or function
@@ -71,7 +72,7 @@ func (o Routes) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []att
 		entry := attemptJSON{
 			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(),
 			StartedAt:  callview.FormatTime(a.GetBeganUnixMs()),
-			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
+			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(), Postponed: a.GetPostponed(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {
 			entry.CallID = callid.ID(id).String()

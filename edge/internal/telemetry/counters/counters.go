@@ -1,4 +1,4 @@
-// Package counters counts completed calls and their durations by status class. Counting takes two atomic
+// Package counters counts completed calls and their durations by status class. Counting takes a few atomic
 // additions, with no map lookup or allocation.
 package counters
 
@@ -126,12 +126,25 @@ func (k Kind) String() string { return [numKinds]string{"sync", "async", "event"
 // Function counts the calls of one function. Counters are allocated on first use, so a function that is never
 // called takes almost no memory. It is safe for concurrent use.
 type Function struct {
-	byKind [numKinds]atomic.Pointer[Calls]
+	byKind  [numKinds]atomic.Pointer[Calls] // for the metrics
+	summary Calls                           // for the dashboard and the statistics
 }
 
 // Record records a completed call.
 func (f *Function) Record(kind Kind, class StatusClass, duration time.Duration) {
+	f.RecordMetric(kind, class, duration)
+	f.RecordSummary(class, duration)
+}
+
+// RecordMetric records a call only for ByKind.
+func (f *Function) RecordMetric(kind Kind, class StatusClass, duration time.Duration) {
 	loadOrCreate(&f.byKind[kind]).Record(class, duration)
+}
+
+// RecordSummary records a call only for Summary, in which a stream's lifetime is not latency and a postponed attempt
+// is not a failure.
+func (f *Function) RecordSummary(class StatusClass, latency time.Duration) {
+	f.summary.Record(class, latency)
 }
 
 // ByKind yields the counters of each kind of call that has occurred.
@@ -153,23 +166,21 @@ type Summary struct {
 
 // Summary returns a snapshot of the function's calls.
 func (f *Function) Summary() (s Summary) {
-	for _, calls := range f.ByKind {
-		for class := range numClasses {
-			counters := calls.byClass[class].Load()
-			if counters == nil {
-				continue
-			}
-			var count uint64
-			for i := range counters.buckets {
-				n := counters.buckets[i].Load()
-				s.Durations[i] += n
-				count += n
-			}
-			s.Calls += count
-			s.TotalSeconds += counters.totalSeconds()
-			if class == ServerError || class == Aborted {
-				s.FailedCalls += count
-			}
+	for class := range numClasses {
+		counters := f.summary.byClass[class].Load()
+		if counters == nil {
+			continue
+		}
+		var count uint64
+		for i := range counters.buckets {
+			n := counters.buckets[i].Load()
+			s.Durations[i] += n
+			count += n
+		}
+		s.Calls += count
+		s.TotalSeconds += counters.totalSeconds()
+		if class == ServerError || class == Aborted {
+			s.FailedCalls += count
 		}
 	}
 	return s

@@ -62,6 +62,14 @@ func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 	}
 }
 
+// RecordPostponed notes an attempt to which the function responded that it is busy. That is neither a success nor a
+// failure.
+func (o *Outcomes) RecordPostponed() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lastAttemptAt = time.Now()
+}
+
 // Snapshot returns the recent outcomes.
 func (o *Outcomes) Snapshot(now time.Time) health.RecentCalls {
 	o.mu.Lock()

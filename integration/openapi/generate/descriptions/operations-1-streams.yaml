@@ -24,6 +24,11 @@ parameters:
   streamLimit: {name: limit, in: query, type: integer, text: "The page size, from 1 to 500. The default is 100."}
   streamCursor: {name: after, in: query, text: The `NextCursor` of the previous page of the same list.}
   afterMessage: {name: after, in: query, text: "Starts after the message with this ID, such as a `NextCursor`."}
+  messageTail: {name: tail, in: query, type: integer, text: "Without `after`, starts with the last 1 to 500 messages."}
+  peek:
+    in: query
+    type: boolean
+    text: Inspects the stream without counting as its reader. Each described message gets a `Preview`.
   messageIdempotencyKey:
     name: Idempotency-Key
     in: header
@@ -89,7 +94,7 @@ sections:
     id: listMessages
     summary: List messages
     text: Lists the retained messages, oldest first, without consuming them.
-    parameters: [streamLimit, afterMessage]
+    parameters: [streamLimit, afterMessage, messageTail, peek]
     responses: &messages
       200: {text: One page of messages., json: MessagePage}
     problems: &messageProblems [bad-request, message-expired, unavailable]
@@ -97,13 +102,14 @@ sections:
     id: readStream
     summary: List messages by the short path
     text: The same as `GET /data/streams/{stream}/messages`.
-    parameters: [streamLimit, afterMessage]
+    parameters: [streamLimit, afterMessage, messageTail, peek]
     responses: *messages
     problems: *messageProblems
   - route: GET,HEAD /data/streams/{stream}/messages/{messageId}
     id: getMessage
     summary: Describe a message
     text: Returns the time, content type and size of a message.
+    parameters: [peek]
     responses:
       200: {text: The message without its body., json: StreamMessage}
     problems: *messageProblems
@@ -111,7 +117,7 @@ sections:
     id: getMessageBody
     summary: Download the body of a message
     text: Returns the body as an attachment, whatever its content type. The publisher's headers cannot be read.
-    parameters: [range]
+    parameters: [range, peek]
     responses:
       200:
         text: The whole body.
@@ -239,6 +245,10 @@ schemas:
       RetainedBytes: What the messages count against `QUEUE_STREAM_BYTES`.
       Functions: The subscriptions. Only with `details=true`.
       Refused: The functions that ask for the stream but are not subscribed. Only with `details=true`.
+      Unread: >-
+        True if the stream has no subscriber, and has had messages but no reader in the last 24 hours. Only with
+        `details=true`, for operators and callers that are internal to all namespaces.
+      SimilarName: For an unread stream, a stream with a similar name that the publisher may have meant.
   StreamRefusal:
     go: shared/streams.Refusal
     text: A function that asks for a stream but is not subscribed to it.
@@ -253,6 +263,7 @@ schemas:
       AppendedAt: When it was published.
       ContentType: The publisher's `Content-Type`, or null.
       PayloadSize: The size of the body in bytes.
+      Preview: Up to 1 KiB of the body, or empty if that is not text. Only with `peek=true`.
   Subscription:
     go: shared/streams.Subscription
     text: A function's position in a stream.

@@ -82,6 +82,7 @@ schemas:
       DurationMs: How long the attempt took, in milliseconds.
       Status: The HTTP status, or 0 if there was no response.
       Error: Why the attempt failed.
+      Postponed: True if the function responded that it is busy.
   CancelResult:
     go: struct { Cancelled uint64 }
     text: The result of cancelling calls.
@@ -210,6 +211,8 @@ schemas:
       PositionInQueue: Counts up from 0 for queued runs, and down from -1 for runs that have started.
       InQueueTimestamp: When the run was accepted.
       StartTimestamp: When the run started, or -1 if it is queued.
+      EndTimestamp: When the run finished.
+      Reason: Why the run failed, or what it is waiting for.
   Job:
     go: edge/internal/httpapi/jobapi.jobStatus
     text: A job's configuration, schedules and unfinished runs.
@@ -225,6 +228,10 @@ schemas:
       RunningJobs: The runs that have started and not finished.
       QueueLength: The number of queued runs.
       Problems: &jobProblems Errors and warnings about the job's configuration.
+      LastRun: >-
+        The newest finished run, without its output. If the edge has API keys, it is shown only to callers with a key,
+        operators, and callers that are internal to all namespaces.
+      ConsecutiveFailures: How many stored runs have failed since the last success. It is shown together with `LastRun`.
   RunningJob:
     go: edge/internal/httpapi/jobapi.runningJob
     text: A job run that has started. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.

@@ -115,6 +115,7 @@ schemas:
       Summary: What was found to be in order. It applies only if there are no issues.
       Unchecked: The parts of the check that could not be made, one sentence each.
       Troubles: The issues that the check found.
+      Notes: &notes Hints that do not count as problems. Their `Tone` is `note`.
   HealthIssue:
     go: edge/internal/health.Issue
     text: A condition that needs an operator's attention.
@@ -408,6 +409,8 @@ schemas:
       CallMs: &callMs The mean duration of a call, in milliseconds.
       Replicas: &meanReplicas The mean number of replicas.
       WakeMs: &coldStartMs The mean duration of a cold start, in milliseconds.
+      Backlog: The highest number of async calls and stream messages that waited, sampled once a second.
+      BacklogSince: The backlog is unknown before this time, because a queue node keeps it only in memory.
       CallP50Ms: &callP50 The median duration of a call, in milliseconds.
       CallP95Ms: &callP95 The 95th percentile of the duration of a call, in milliseconds.
       WakeP50Ms: &coldStartP50 The median duration of a cold start, in milliseconds.
@@ -496,6 +499,7 @@ schemas:
       Troubles: The current health issues, one of each kind, most severe first.
       Functions: All functions.
       Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
+      Notes: *notes
   SnapshotChange:
     go: edge/internal/dashboard.snapshotDelta
     text: What has changed since the previous event.
@@ -506,6 +510,7 @@ schemas:
       Gone: The names of the functions that were removed.
       Hosts: The host names that have changed, by function name. An empty one was removed.
       Troubles: The complete list of health issues, if it has changed.
+      Notes: The complete list of notes, if it has changed.
   SnapshotSystem:
     go: edge/internal/dashboard.System
     text: The state of the SlimFaas components.
@@ -541,6 +546,7 @@ schemas:
       Streams: *streams
       Connections: *tcpConnections
       TCPOnly: *tcpOnly
+      Ports: The ports of a function that has only TCP ports, as text.
       Calls: Finished calls per second.
       Errors: Failed calls per second.
       Queued: The number of async calls that are waiting for their first attempt or a retry.
