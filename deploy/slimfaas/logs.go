@@ -34,6 +34,9 @@ func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 
 The names edge, queue and scaler select the logs of those SlimFaas components.`
 	run := func(c *cobra.Command, args []string) error {
+		if len(args) == 0 { // --functions or --all
+			return runViaEdge(c, args)
+		}
 		var edgeErr error
 		if !componentNamePattern.MatchString(args[0]) {
 			edgeErr = runViaEdge(c, args)

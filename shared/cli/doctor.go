@@ -34,6 +34,7 @@ type edgeCheck struct {
 	Summary   string      `json:"Summary"`
 	Unchecked []string    `json:"Unchecked"`
 	Issues    []edgeIssue `json:"Troubles"`
+	Notes     []edgeIssue `json:"Notes"`
 }
 
 type edgeIssue struct {
@@ -55,12 +56,13 @@ type doctorCheck struct {
 	Summary   string          `json:"Summary,omitempty"` // only if the check passed and nothing was ignored
 	Unchecked []string        `json:"Unchecked"`
 	Problems  []doctorProblem `json:"Problems"`
-	Ignored   int             `json:"Ignored"` // the number of problems that --ignore left out
+	Ignored   int             `json:"Ignored"`         // the number of problems that --ignore left out
+	Notes     []doctorProblem `json:"Notes,omitempty"` // they affect neither Status nor the exit status
 }
 
 type doctorProblem struct {
 	Kind     string `json:"Kind"`
-	Severity string `json:"Severity"` // critical or warning
+	Severity string `json:"Severity"` // critical, warning or note
 	Function string `json:"Function,omitempty"`
 	Job      string `json:"Job,omitempty"`
 	Text     string `json:"Text"`
@@ -77,7 +79,8 @@ become ready, failing calls, dead letters, and invalid or misspelt annotations. 
 queue, disks, clocks, certificates, Kubernetes permissions, and settings that are unsafe in production. Unsafe
 settings are not reported if SlimFaas is reachable only from this machine (loopback, and no trusted proxy).
 
-The checks change nothing and wake no function. The exit status is 1 if there is a problem.`,
+The checks change nothing and wake no function. The exit status is 1 if there is a problem. A note, such as
+one about a stream that nobody reads, is not a problem.`,
 		Example: `  slimfaas doctor
   slimfaas doctor --ignore no-api-keys  # accept one kind of problem
   slimfaas doctor --json`,
@@ -157,6 +160,13 @@ func (c edgeCheck) evaluate(ignoredKinds []string) doctorCheck {
 			Kind: issue.Kind, Severity: severity, Function: issue.Function, Job: issue.Job,
 			Text: issue.Text, Reason: issue.Cause, Remedy: issue.Remedy,
 		})
+	}
+	for _, note := range c.Notes {
+		if !slices.Contains(ignoredKinds, note.Kind) {
+			check.Notes = append(check.Notes, doctorProblem{
+				Kind: note.Kind, Severity: "note", Text: note.Text, Reason: note.Cause, Remedy: note.Remedy,
+			})
+		}
 	}
 	switch {
 	case len(check.Problems) > 0:

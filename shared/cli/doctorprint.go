@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -57,7 +58,7 @@ func (c doctorCheck) describe() string {
 
 func (c doctorCheck) printProblems(out io.Writer, root *cobra.Command) {
 	printedByKind, omittedCount := map[string]int{}, 0
-	for _, p := range c.Problems {
+	for _, p := range slices.Concat(c.Problems, c.Notes) {
 		if printedByKind[p.Kind] == maxPrintedPerKind {
 			omittedCount++
 			continue

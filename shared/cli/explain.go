@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -139,7 +140,7 @@ func (cs commandSet) explainCommand() *cobra.Command {
 		Long: `Show the state of a function, why it is awake or asleep, what happens next, and any problems,
 such as crashes, failing health checks and invalid annotations.
 
-For job/NAME, show why the runs of a job are waiting.`,
+For job/NAME, show the schedules of a job, how its last run ended, and why runs are waiting.`,
 		Example: `  slimfaas explain api
   slimfaas explain job/report
   slimfaas describe function api`,
@@ -160,6 +161,9 @@ For job/NAME, show why the runs of a job are waiting.`,
 				path = "/explain/job/" + url.PathEscape(name)
 			}
 			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
+			if err == nil && isJob {
+				resp = e.addJobHistory(ctx, resp)
+			}
 			switch {
 			case isNotFound(err) && isJob:
 				// If the job exists, the 404 means that /explain is hidden from this caller.
@@ -167,6 +171,8 @@ For job/NAME, show why the runs of a job are waiting.`,
 					return e.operatorOnlyError()
 				}
 				return e.unknownJobError(ctx, name)
+			case isNotFound(err) && !e.hasFunction(ctx, name) && slices.Contains(e.jobNames(ctx), name):
+				return fmt.Errorf("%s is a job; use `slimfaas explain job/%[1]s`", name)
 			case isNotFound(err):
 				return e.diagnoseFunctionNotFound(ctx, name)
 			case err != nil:
@@ -174,7 +180,7 @@ For job/NAME, show why the runs of a job are waiting.`,
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			case isJob:
-				return printJobExplanation(c.OutOrStdout(), resp)
+				return printJobExplanation(c.OutOrStdout(), resp, c.Root().Name())
 			}
 			var result explanation
 			if err := json.Unmarshal(resp, &result); err != nil {

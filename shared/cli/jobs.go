@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -123,16 +121,6 @@ func (r *jobRun) resultError() error {
 	return errors.New(text)
 }
 
-// jobStatus describes a job and its unfinished runs.
-type jobStatus struct {
-	Name       string `json:"Name"`
-	Visibility string `json:"Visibility"`
-	QueuedRuns int    `json:"QueueLength"`
-	// ActiveRuns has one element per run in progress. Only its length is used.
-	ActiveRuns []struct{} `json:"RunningJobs"`
-	Problems   []string   `json:"Problems"`
-}
-
 func (cs commandSet) completeJobNames(
 	c *cobra.Command, args []string, _ string,
 ) (names []string, _ cobra.ShellCompDirective) {
@@ -153,6 +141,8 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "jobs [JOB]",
 		Short: "List jobs, or the runs of a job",
+		Long: `List each job with its schedules, its next run, and the result and duration of its last run. PROBLEMS
+shows invalid settings and repeated failures. With a name, list the runs of that job.`,
 		Example: `  slimfaas jobs
   slimfaas jobs report  # the runs of one job`,
 		Args:              ArgsBetween(0, 1, ""),
@@ -190,86 +180,4 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 		})
 	}
 	return c
-}
-
-// printJobExplanation prints the response of /explain/job, which says why a job's runs are waiting.
-func printJobExplanation(out io.Writer, resp []byte) error {
-	var result struct {
-		Job             string `json:"Job"`
-		Reason          string `json:"Reason"`
-		Running         int    `json:"Running"`
-		Queued          int    `json:"Queued"`
-		MaxParallelRuns int    `json:"NumberParallelJob"`
-		// AwaitedFunctions are the job's dependencies that must become ready before a run can start.
-		AwaitedFunctions []string `json:"Awaited"`
-		Problems         []string `json:"Problems"`
-		Runs             []struct {
-			ID         string `json:"ID"`
-			Name       string `json:"Name"`
-			State      string `json:"State"`
-			WaitReason string `json:"Why"`
-		} `json:"Runs"`
-	}
-	if err := json.Unmarshal(resp, &result); err != nil {
-		return fmt.Errorf("reading the explanation: %w", err)
-	}
-	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
-	rows := [][]string{
-		{"  Runs:", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
-		{"  Parallelism:", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
-	}
-	for _, function := range result.AwaitedFunctions {
-		rows = append(rows, []string{"  Waiting for:", function})
-	}
-	for _, run := range result.Runs {
-		if run.WaitReason != "" {
-			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.WaitReason})
-		}
-	}
-	for _, problem := range result.Problems {
-		rows = append(rows, []string{"  Error:", problem})
-	}
-	return PrintTable(out, rows)
-}
-
-// jobRows converts the JSON response of /jobs/status to table rows, starting with a header.
-func jobRows(resp []byte) ([][]string, error) {
-	var jobs []jobStatus
-	err := json.Unmarshal(resp, &jobs)
-	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
-	for _, job := range jobs {
-		rows = append(rows, []string{
-			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueuedRuns),
-			strings.Join(job.Problems, "; "),
-		})
-	}
-	return rows, err
-}
-
-// runRows converts a JSON list of a job's runs to table rows, starting with a header.
-func runRows(resp []byte) ([][]string, error) {
-	var runs []struct {
-		ID     string `json:"Id"`
-		Status string `json:"Status"`
-		// The times are in .NET ticks; see formatTicks.
-		QueuedAtTicks  int64 `json:"InQueueTimestamp"`
-		StartedAtTicks int64 `json:"StartTimestamp"`
-	}
-	err := json.Unmarshal(resp, &runs)
-	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED"}}
-	for _, run := range runs {
-		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks)})
-	}
-	return rows, err
-}
-
-// formatTicks formats .NET ticks (units of 100 ns since the year 1) as a relative time. It returns "" if
-// ticks is not positive.
-func formatTicks(ticks int64) string {
-	const unixEpochTicks = 621_355_968_000_000_000
-	if ticks <= 0 {
-		return ""
-	}
-	timestamp := time.UnixMicro((ticks - unixEpochTicks) / 10).Format(time.RFC3339)
-	return relativeTime(&timestamp)
 }

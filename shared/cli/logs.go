@@ -33,6 +33,17 @@ type Logs struct {
 	Timestamps bool
 }
 
+func (opts Logs) query() url.Values {
+	query := url.Values{"tail": {strconv.Itoa(opts.Lines)}, "follow": {strconv.FormatBool(opts.Follow)}}
+	if opts.Since != "" {
+		query.Set("since", opts.Since) // the edge resolves a duration, because its clock is closer to the logs
+	}
+	if opts.Timestamps {
+		query.Set("timestamps", "true")
+	}
+	return query
+}
+
 // tailFlag is the value of --tail. It accepts "all" as docker does, and -1 as kubectl does.
 type tailFlag int
 
@@ -53,13 +64,14 @@ func (f *tailFlag) Set(text string) error {
 
 func (cs commandSet) logsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "logs NAME [RUN]",
+		Use:   "logs (NAME [RUN] | --functions A,B | --all)",
 		Short: "Print the logs of a function or job run",
 		Example: `  slimfaas logs api --follow
   slimfaas logs api --tail 20
   slimfaas logs api --since 10m --timestamps
+  slimfaas logs --functions api,billing --follow
+  slimfaas logs --all --follow
   slimfaas logs report  # the latest run of a job`,
-		Args:              ArgsBetween(1, 2, "missing function or job name; see `slimfaas ls` and `slimfaas jobs`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	opts := Logs{Lines: logquery.DefaultTailLines}
@@ -69,6 +81,8 @@ func (cs commandSet) logsCommand() *cobra.Command {
 	c.Flags().StringVar(&opts.Since, "since", "", "only show lines newer than a duration (10m) or an RFC 3339 `time`")
 	c.Flags().BoolVarP(&opts.Timestamps, "timestamps", "t", false, "prefix each line with its time")
 	c.Flags().StringVar(&opts.Replica, "replica", "", "only show this replica of the function")
+	selection := addLogSelectionFlags(c)
+	c.Args = selection.checkArgs
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		var unknown *pflag.NotExistError
 		if errors.As(err, &unknown) && (unknown.GetSpecifiedName() == "previous" || unknown.GetSpecifiedName() == "p") {
@@ -78,11 +92,13 @@ func (cs commandSet) logsCommand() *cobra.Command {
 		return c.Root().FlagErrorFunc()(c, err)
 	})
 	c.PreRunE = func(c *cobra.Command, args []string) error {
-		name, _, err := parseResource(args[:1])
-		if err != nil {
-			return err
+		if len(args) > 0 {
+			name, _, err := parseResource(args[:1])
+			if err != nil {
+				return err
+			}
+			args[0] = name // RunE, and anything that wraps it, gets the name without function/ or job/
 		}
-		args[0] = name // RunE, and anything that wraps it, gets the name without function/ or job/
 		if _, err := logquery.ParseSince(opts.Since, time.Now()); err != nil {
 			return program.UsageErrorf("--%w", err)
 		}
@@ -92,6 +108,9 @@ func (cs commandSet) logsCommand() *cobra.Command {
 		return nil
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error { return selection.printLogs(ctx, c, e, opts) })
+		}
 		opts.Name = args[0]
 		if len(args) > 1 {
 			opts.Run = args[1]
@@ -116,13 +135,7 @@ func IsLogsUnavailable(err error) bool {
 
 // Logs copies the output of a function or of a job's run to out.
 func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
-	query := url.Values{"tail": {strconv.Itoa(opts.Lines)}, "follow": {strconv.FormatBool(opts.Follow)}}
-	if opts.Since != "" {
-		query.Set("since", opts.Since) // the edge resolves a duration, because its clock is closer to the logs
-	}
-	if opts.Timestamps {
-		query.Set("timestamps", "true")
-	}
+	query := opts.query()
 	if opts.Run == "" {
 		if opts.Replica != "" {
 			query.Set("replica", opts.Replica)
@@ -158,6 +171,10 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	if isNotFound(err) {
 		if e.DoJSON(ctx, http.MethodGet, jobPath+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
 			return e.operatorOnlyError()
+		}
+		if e.hasFunction(ctx, opts.Name) && e.hasFunction(ctx, opts.Run) {
+			return fmt.Errorf("the second argument names a job run; for several functions, use "+
+				"`slimfaas logs --functions %s,%s`", opts.Name, opts.Run)
 		}
 		return fmt.Errorf("run %q of job %q not found; list its runs with `slimfaas jobs %[2]s`", opts.Run, opts.Name)
 	}

@@ -21,15 +21,20 @@ import (
 // streamsCommand returns the `streams` command, which lists streams if it has no subcommand.
 func (cs commandSet) streamsCommand() *cobra.Command {
 	c := cs.listStreamsCommand()
-	c.Use, c.Short = "streams [STREAM]", "List streams and each subscriber's lag, or replay messages"
+	c.Use, c.Short = "streams [STREAM]", "List streams and their lag, or publish, show and replay messages"
 	c.Long = `A stream stores published messages and delivers them to every function that subscribes to it.
 
 LAG is the number of stored messages that a subscriber has not acknowledged, including those that FAILED
 permanently. EXPIRED is the number of messages that left the stream before the subscriber had processed them.`
 	c.Example = `  slimfaas streams
   slimfaas streams orders --json
+  slimfaas streams show orders --follow
   slimfaas streams replay orders billing --from 24h`
 	c.AddCommand(cs.listStreamsCommand(), cs.replayStreamCommand(), cs.deleteStreamCommand())
+	for _, sub := range []*cobra.Command{cs.publishMessageCommand(), cs.showMessagesCommand()} {
+		cs.preferExistingName(sub, cs.runListStreams, (*Edge).streamNames)
+		c.AddCommand(sub)
+	}
 	return c
 }
 
@@ -41,26 +46,30 @@ func (cs commandSet) listStreamsCommand() *cobra.Command {
 		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeStreamNames,
 	}
-	asJSON := JSONFlag(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		if err := checkStreamName(args); err != nil {
-			return err
-		}
-		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			list, err := e.listStreams(ctx, args)
-			switch {
-			case err != nil:
-				return err
-			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), list)
-			case len(list) == 0:
-				fmt.Fprintln(c.OutOrStdout(), "No streams found.")
-				return nil
-			}
-			return printStreams(c, list)
-		})
-	}
+	JSONFlag(c)
+	c.RunE = cs.runListStreams
 	return c
+}
+
+// runListStreams lists streams for a command that has the flag --json.
+func (cs commandSet) runListStreams(c *cobra.Command, args []string) error {
+	asJSON, _ := c.Flags().GetBool("json")
+	if err := checkStreamName(args); err != nil {
+		return err
+	}
+	return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+		list, err := e.listStreams(ctx, args)
+		switch {
+		case err != nil:
+			return err
+		case asJSON:
+			return PrintJSON(c.OutOrStdout(), list)
+		case len(list) == 0:
+			fmt.Fprintln(c.OutOrStdout(), "No streams found.")
+			return nil
+		}
+		return printStreams(c, list)
+	})
 }
 
 // checkStreamName returns a usage error if the first argument is not a valid stream name.
@@ -104,7 +113,26 @@ func (e *Edge) unknownStreamError(ctx context.Context, name string) error {
 	if isNotFound(e.DoJSON(ctx, http.MethodGet, "/data/streams?limit=1", nil, nil)) {
 		return e.operatorOnlyError()
 	}
-	return fmt.Errorf("stream %q not found; `slimfaas streams` lists the streams", name)
+	return fmt.Errorf("stream %q not found%s; `slimfaas streams` lists the streams",
+		name, didYouMean(name, e.streamNames(ctx)))
+}
+
+// streamNames is like functionNames, but for streams.
+func (e *Edge) streamNames(ctx context.Context) (names []string) {
+	list, _ := e.listStreams(ctx, nil)
+	for i := range list {
+		names = append(names, list[i].Name)
+	}
+	return names
+}
+
+// describeUnread returns the note about a stream whose messages nobody gets.
+func describeUnread(stream *streams.Stream) string {
+	note := fmt.Sprintf("The stream %q receives messages, but has no subscriber or reader.", stream.Name)
+	if stream.SimilarName != "" {
+		note += fmt.Sprintf(" Did the publisher mean %q?", stream.SimilarName)
+	}
+	return note
 }
 
 // printStreams prints one row for each subscription, followed by notes about those that need attention.
@@ -117,6 +145,9 @@ func printStreams(c *cobra.Command, list []streams.Stream) error {
 		row := []string{stream.Name, stream.Visibility, fmt.Sprint(stream.RetainedMessageCount)}
 		if len(stream.Functions) == 0 {
 			rows = append(rows, append(row, "(none)"))
+		}
+		if stream.Unread {
+			notes = append(notes, describeUnread(stream))
 		}
 		for _, s := range stream.Functions {
 			rows = append(rows, slices.Concat(row, []string{

@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+// printJobExplanation prints the response of /explain/job, after addJobHistory.
+func printJobExplanation(out io.Writer, resp []byte, programName string) error {
+	var result struct {
+		jobHistory
+		Job             string `json:"Job"`
+		Reason          string `json:"Reason"`
+		Running         int    `json:"Running"`
+		Queued          int    `json:"Queued"`
+		MaxParallelRuns int    `json:"NumberParallelJob"`
+		// AwaitedFunctions are the job's dependencies that must become ready before a run can start.
+		AwaitedFunctions []string `json:"Awaited"`
+		Problems         []string `json:"Problems"`
+		Runs             []struct {
+			ID         string `json:"ID"`
+			Name       string `json:"Name"`
+			State      string `json:"State"`
+			WaitReason string `json:"Why"`
+		} `json:"Runs"`
+	}
+	if err := json.Unmarshal(resp, &result); err != nil {
+		return fmt.Errorf("reading the explanation: %w", err)
+	}
+	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
+	rows := [][]string{
+		{"  Runs:", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
+		{"  Parallelism:", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
+	}
+	for _, schedule := range result.Schedules {
+		rows = append(rows, []string{"  Schedule:", schedule.String() + ", " + schedule.describeNextRun()})
+	}
+	if run := result.LastRun; run != nil {
+		rows = append(rows, []string{"  Last run:", run.describe()})
+	}
+	for _, function := range result.AwaitedFunctions {
+		rows = append(rows, []string{"  Waiting for:", function})
+	}
+	for _, run := range result.Runs {
+		if run.WaitReason != "" {
+			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.WaitReason})
+		}
+	}
+	for _, problem := range append(result.Problems, result.problems()...) {
+		rows = append(rows, []string{"  Error:", problem})
+	}
+	if result.ConsecutiveFailures > 0 {
+		rows = append(rows, []string{"  Next step:", fmt.Sprintf("read the output with `%s logs job/%s`",
+			programName, result.Job)})
+	}
+	return PrintTable(out, rows)
+}
+
+// jobRows converts the JSON response of /jobs/status to table rows, starting with a header.
+func jobRows(resp []byte) ([][]string, error) {
+	var jobs []jobStatus
+	err := json.Unmarshal(resp, &jobs)
+	rows := [][]string{
+		{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS", "SCHEDULE", "NEXT RUN", "LAST RUN", "DURATION"},
+	}
+	for _, job := range jobs {
+		rows = append(rows, []string{
+			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueuedRuns),
+			strings.Join(append(job.Problems, job.problems()...), "; "),
+			job.describeSchedules(), job.describeNextRun(), job.LastRun.describeResult(), job.LastRun.describeDuration(),
+		})
+	}
+	return rows, err
+}
+
+// runRows converts a JSON list of a job's runs to table rows, starting with a header.
+func runRows(resp []byte) ([][]string, error) {
+	var runs []struct {
+		ID     string `json:"Id"`
+		Status string `json:"Status"`
+		// The times are in .NET ticks; see formatTicks.
+		QueuedAtTicks  int64  `json:"InQueueTimestamp"`
+		StartedAtTicks int64  `json:"StartTimestamp"`
+		EndedAtTicks   int64  `json:"EndTimestamp"`
+		Reason         string `json:"Reason"`
+	}
+	err := json.Unmarshal(resp, &runs)
+	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED", "DURATION", "REASON"}}
+	for _, run := range runs {
+		duration := ""
+		if run.StartedAtTicks > 0 && run.EndedAtTicks > 0 {
+			duration = formatDuration(time.Duration(max(0, run.EndedAtTicks-run.StartedAtTicks)) * 100)
+		}
+		rows = append(rows, []string{
+			run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks), duration, run.Reason,
+		})
+	}
+	return rows, err
+}
+
+// formatTicks formats .NET ticks (units of 100 ns since the year 1) as a relative time. It returns "" if
+// ticks is not positive.
+func formatTicks(ticks int64) string {
+	const unixEpochTicks = 621_355_968_000_000_000
+	if ticks <= 0 {
+		return ""
+	}
+	timestamp := time.UnixMicro((ticks - unixEpochTicks) / 10).Format(time.RFC3339)
+	return relativeTime(&timestamp)
+}
